@@ -1,11 +1,12 @@
-/// Why a restart drains like a stop. Whichever step finds the reason logs it, after `heading`.
+/// Why a restart drains instead of being quick. The command or daemon that finds the reason logs it
+/// after `heading`.
 package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   // Found by `check-restart`, from systemd and the kernel.
   case systemdQueryFailed(String)
   case noClientSocket
   case trialRemoved
   case startChanged
-  /// With the setting, such as `ExecStartPre`.
+  /// The unit has an extra command under this key, such as `ExecStartPre`.
   case addedCommand(String)
   case startWaits(forUnit: String)
   case missingPort(UInt16, ofSocket: String)
@@ -13,10 +14,10 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   // Found by `try-restart`, as the service.
   case credentials
   case nextWouldNotServe(String)
-  /// A stop without a delay is as quick, so nobody waits for a trial of discovery.
+  /// Without a drain delay, a plain stop is just as quick, so `try-restart` skips discovery.
   case noDrainDelay
 
-  /// Found by either.
+  /// `check-restart` or `try-restart` could not write its marker file.
   case markerNotWritten(String)
 
   // Found by the daemon, despite a permit.
@@ -24,11 +25,11 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   case passthrough
   case ownSocket
   case failover
-  /// A load balancer may have noticed that drain.
+  /// The daemon is already draining, and a load balancer may have noticed.
   case drainHasBegun
 
-  /// A stop drains only if the running process has a `--drain-delay`, which the unit's commands
-  /// cannot know.
+  /// This text avoids the word "drain". A stop drains only if the running daemon has a
+  /// `--drain-delay`, and the `ExecStop=` commands cannot know whether it has.
   package static let heading = "this restart is a plain stop and start"
 
   package var description: String {

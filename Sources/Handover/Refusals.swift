@@ -1,20 +1,22 @@
 import Sys
 
-/// The changed sources that root's commands have not installed. The daemon cannot read a source, so
-/// it reports these lines, and the unit fails a reload while the file exists.
+/// The refusals file, which lists the changed source files that a sync has rejected. Commands that
+/// run as root write it. The daemon cannot read source files, so it reports these lines instead.
+/// The unit fails a reload while the file has any content.
 ///
-/// This is a stored format: the line `# vault-redirector refusals, version 1`, and then one line of
-/// text for each refused source, or for a state of the host in which none is installed. The file
-/// belongs to root, has mode 644, and is absent while nothing is refused. It is written outside any
-/// transaction, because a boot discards it.
+/// This is a stored format. The first line is `# vault-redirector refusals, version 1`. Each
+/// further line describes a rejected source file, or a problem of the host that blocks the whole
+/// sync. The file belongs to root, has mode 644, and is absent when there is nothing to list. It is
+/// written outside any transaction, because a boot discards it.
 package struct Refusals: Equatable, Sendable {
   package static let path = "/run/vault-redirector.refusals"
   private static let versionLine = "# vault-redirector refusals, version 1"
-  /// Six sources, a journal and the environment file. The status page has a size limit.
+  /// Enough for the six kinds of source file, a journal and the environment file. The lines are
+  /// limited because the status page, which shows them, has a size limit.
   private static let linesMax = 8
   package static let lineBytesMax = 1500
 
-  /// Each names a file, the cause and a remedy.
+  /// Each line names a file, the problem and a remedy.
   package let lines: [String]
 
   package init(_ lines: [String] = []) {
@@ -24,7 +26,8 @@ package struct Refusals: Equatable, Sendable {
     }
   }
 
-  /// A file that cannot be understood counts as a refusal, as it does for the unit.
+  /// Reads the file. If it is unreadable or has another version, the result is one line that says
+  /// so, because such a file fails the unit's reload too.
   package init(readFrom path: String) {
     do {
       let lines = try FileContents(path: path, bytesMax: 64 << 10).text.split(separator: "\n")

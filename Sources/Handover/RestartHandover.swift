@@ -1,21 +1,21 @@
 import Glibc
 package import Sys
 
-/// How the unit's `ExecStop=` commands let the running process stop without a drain.
+/// The marker files by which the unit's `ExecStop=` commands allow the daemon a quick restart. Like
+/// `Refusals`, they are in this module because both `Operator` and `Daemon` use them.
 ///
-/// ```
-/// check-restart, as root      systemd restarts a unit that starts quickly     ─► request
-/// set-up                      it has verified the changed settings            ─► verified
-/// try-restart, as the service the next start will work and find a target      ─► permit
-/// the daemon, at the signal   takes the permit
-/// ```
+/// 1. `check-restart`, as root, leaves `request` if the unit is restarting and can start at once.
+/// 2. The setup command leaves `verified` if it has tested the settings that it is restarting with.
+/// 3. `try-restart`, as the service, removes both markers. If there was a request, and the next
+///    daemon would start and find a target, it leaves `permit`.
+/// 4. The daemon takes the permit when it gets the signal to stop.
 ///
-/// Without a permit the daemon drains, so whatever fails on the way leaves the safe behaviour. The
-/// files are in the runtime directory, and their names have systemd's ID of the running process:
-/// `restart-request-ID`, `restart-verified-ID` and `restart-permit-ID`. After an upgrade, the next
-/// release writes them for this one, so the names are part of the stored format.
+/// Without a permit the daemon drains, so a failure at any step is safe.
 ///
-/// The markers are written outside any transaction, because a boot discards them.
+/// The markers are in the runtime directory, and are named `restart-request-ID`,
+/// `restart-verified-ID` and `restart-permit-ID`. ID is systemd's invocation ID of the running
+/// daemon. In an upgrade, the new release writes the markers for the old daemon, so the names are a
+/// stored format. The markers are written outside any transaction, because a boot discards them.
 package struct RestartHandover {
   package enum Marker: String {
     case request, verified, permit
@@ -29,7 +29,7 @@ package struct RestartHandover {
     self.invocationID = invocationID
   }
 
-  /// Nil outside a unit with a runtime directory.
+  /// Returns nil unless this process runs in a unit with a `RuntimeDirectory=`.
   package init?(environment: [String: String]) {
     // systemd separates several directories by colons.
     guard let directory = environment["RUNTIME_DIRECTORY"]?.split(separator: ":").first,
@@ -47,13 +47,14 @@ package struct RestartHandover {
     try replaceFile(at: path(marker), with: bytes.span)
   }
 
-  /// - Returns: whether it was there.
+  /// Returns whether the marker existed and was removed.
   @discardableResult
   package func remove(_ marker: Marker) -> Bool {
     // unlink(2) only reads the C string, which lives for the call.
     unsafe unlink(path(marker)) == 0
   }
 
+  /// Reads and removes the permit. Nil if there is none, or it cannot be understood.
   package func takePermit() -> RestartPermit? {
     defer { remove(.permit) }
     let file = try? FileContents(path: path(.permit), bytesMax: 1024)

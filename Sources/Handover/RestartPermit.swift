@@ -1,10 +1,11 @@
-/// Says that the next process will start at once, and with which settings.
+/// Tells the daemon that its successor will start at once, and with which settings.
 ///
-/// In an upgrade the next release writes the permit, so its text and digest are a versioned format.
+/// The text is `1 DIGEST`, where 1 is the version and DIGEST is the digest of the next settings.
+/// The daemon drains if its own settings have another digest. If the setup command has tested the
+/// next settings, the text is `1 verified`, and the settings may differ.
 ///
-/// The text is `1 DIGEST`, where 1 is the version and the digest is that of the next settings. The
-/// daemon drains if its own settings have another digest. After the setup command has verified a
-/// change, the text is `1 verified`.
+/// In an upgrade, the new release writes the permit for the old daemon, so the text and the digest
+/// are a stored format.
 package enum RestartPermit: Equatable {
   case verifiedBySetup
   case settings(digest: String)

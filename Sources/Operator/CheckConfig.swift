@@ -2,10 +2,11 @@ package import Configuration
 import Discovery
 import Glibc
 
-/// `--check-config`: prints the result, on a terminal after a look for the active node.
+/// `--check-config`: prints the result of `check`. On a terminal, it also runs discovery, and warns
+/// if no active node is found.
 package func printConfigurationCheck(_ check: ConfigurationCheck) throws(CommandError) -> ExitCode {
   var check = check
-  // Only a person waits for the network. `ExecStartPre=` must not.
+  // The service's `ExecStartPre=` runs this check too, and must not wait for the network.
   if let configuration = check.validConfiguration, isatty(STDOUT_FILENO) == 1 {
     let table = discoverOnce(configuration, timeLimit: .seconds(3))
     if let reason = table.reason {

@@ -1,9 +1,13 @@
 package import Configuration
 import Sys
 
-/// `vault-redirector --operator NAME ARGUMENTS...`, which the unit and the wrappers of the commands
-/// run. The unit, the wrappers and the program are in one package, so this is no released
-/// interface.
+/// The entry point of `vault-redirector --operator NAME ARGUMENTS...`, which `Main` calls. The
+/// systemd units use this flag, as do the scripts such as `vault-redirector-setup`. They ship in
+/// one package with the program, so the flag is not a stable interface.
+///
+/// This module has the commands that run once and exit. `Setup`, `Source` (the sync),
+/// `Certificates` (the install command), `Diagnose` and `Restart` are the folders of the commands.
+/// `Host`, `Systemd` and `Transaction` have what they share.
 package struct OperatorCommand {
   private static let flag = "--operator"
 
@@ -11,7 +15,7 @@ package struct OperatorCommand {
   private let arguments: [String]
   private let environment: [String: String]
 
-  /// Nil if these are the daemon's arguments.
+  /// Returns nil unless the arguments begin with `--operator NAME`.
   package init?(arguments: [String], environment: [String: String]) {
     guard arguments.count >= 2, arguments[0] == Self.flag else { return nil }
     name = arguments[1]
@@ -20,7 +24,7 @@ package struct OperatorCommand {
   }
 
   package func run() throws(CommandError) -> ExitCode {
-    // A tick first looks up the service's environment.
+    // The timer's sync starts OpenSSL later, once it has looked up the service's OpenSSL variables.
     if name != SourceSync.Occasion.tick.rawValue { try requireOpenSSL() }
     if let command = ServiceCommand(rawValue: name) { return try run(command) }
     let host = LinuxHost(commandName: "vault-redirector-\(name)")
@@ -30,6 +34,7 @@ package struct OperatorCommand {
       case "diagnose": return try diagnose(host)
       case "install-certificate": return try installCertificate(host)
       case "recover":
+        // Beginning a transaction rolls back an interrupted one.
         if try Transaction(withoutWaitingOn: host) == nil {
           host.say("a set-up or renewal is running, so there is nothing to recover")
         }
@@ -85,7 +90,7 @@ package struct OperatorCommand {
     return InstallCertificate(request: request, host: host).run()
   }
 
-  /// In a copy of the service's unit.
+  /// Runs a command that `TemporaryUnit` has started in a temporary copy of the service's unit.
   private func run(_ command: ServiceCommand) throws(CommandError) -> ExitCode {
     switch command {
     case .printInvocation:

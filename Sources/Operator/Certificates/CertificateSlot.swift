@@ -2,28 +2,34 @@ import Configuration
 import Sys
 import TLS
 
-/// The files of one pair that the service reads. Chain and key may share a file.
+/// The paths of one pair that the service reads. The chain and the key may share a file.
 ///
-/// A renewal takes the paths from the first of these that has any: the unit with its drop-ins, as
-/// systemd has loaded them; the environment file; set-up's names. A relative path begins in the
-/// unit's `WorkingDirectory=`, or in `/` without one.
+/// The install command takes the paths from the first of these that names any:
+///
+/// 1. The unit and its drop-ins, as systemd has loaded them.
+/// 2. The environment file.
+/// 3. The setup command's fixed paths, `Layout.slots`.
+///
+/// A relative path starts at the unit's `WorkingDirectory=`, or at `/` if that is unset.
 struct CertificateSlot: Equatable {
   let chain: String
   let key: String
-  /// systemd copies such a file for the service, which therefore sees a change only at its start.
+  /// Whether the service gets the file through `LoadCredential=`. systemd copies a credential when
+  /// the service starts, so a change needs a restart.
   var isChainCredential = false
   var isKeyCredential = false
 
   var paths: [String] { [chain, key] }
-  /// For messages.
+  /// The paths as prose, for a message.
   var files: String { chain == key ? chain : "\(chain) and \(key)" }
 
-  /// The slot that a new certificate is meant for: the only slot, or the slot with the same type of
-  /// key.
+  /// The slot in which to install a new certificate. If the service has several, this is the slot
+  /// with the same key type, or else a slot without a readable certificate.
   ///
   /// - Parameters:
-  ///   - keyType: nil if the new certificate cannot be read, which a later check reports.
-  ///   - settings: if they name no certificate, the slots are set-up's. Nil if they cannot be read.
+  ///   - keyType: Nil if the new certificate cannot be read, which a later check reports.
+  ///   - settings: The service's settings, or nil if they cannot be read. If they are nil or name
+  ///     no certificate, the slots are `Layout.slots`.
   static func choose(
     for keyType: String?, in settings: Settings?, on host: any Host
   ) throws(CommandError) -> CertificateSlot {
@@ -58,7 +64,8 @@ struct CertificateSlot: Equatable {
       isChainCredential: meant.isChainCredential, isKeyCredential: meant.isKeyCredential)
   }
 
-  /// With the source of each credential in place of its copy, where that is known.
+  /// The slots that the settings name. A path under /run/credentials is replaced by the file that
+  /// systemd loads the credential from, if that file is known.
   private static func configured(
     in settings: Settings, on host: any Host
   ) throws(CommandError) -> [CertificateSlot] {
@@ -76,7 +83,10 @@ struct CertificateSlot: Equatable {
     }
   }
 
-  /// Without links to directories, through which root does not write if others can have made them.
+  /// The path at which to write the file that the service reads at `path`. Links to directories are
+  /// resolved, because root does not write through a link that another user could have made.
+  ///
+  /// - Throws: If the file is outside /etc/vault-redirector.
   private static func destination(of path: String, on host: any Host) throws(CommandError) -> String
   {
     func pathInside(_ path: String) -> String? {
@@ -105,7 +115,8 @@ struct CertificateSlot: Equatable {
 }
 
 extension Settings {
-  /// With the paths as they are given. Without `--key-path`, each key is in its chain's file.
+  /// The slots of `--cert-path` and `--key-path`, with no link or credential resolved. Without
+  /// `--key-path`, each key is in its chain's file.
   var pairs: [CertificateSlot] {
     let chains = values(of: .certPath)
     let keys = self[.keyPath] == nil ? chains : values(of: .keyPath)

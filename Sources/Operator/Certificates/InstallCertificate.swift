@@ -2,22 +2,30 @@ import Configuration
 import Sys
 import TLS
 
-/// `vault-redirector-install-certificate`: checks a new pair, and only then gives it to the service.
+/// The install command, `vault-redirector-install-certificate`: checks a new pair, and then
+/// installs it. `OperatorCommand` runs it for an operator, or as a *hook* of certbot or lego.
 ///
-/// In these cases it can succeed without a warning, although the service keeps its old certificate
-/// or cannot start again:
+/// This folder has the steps of replacing a pair, some of which a sync and the setup command share.
+/// `CertificateSlot` picks the paths, `ReplacementCheck` checks the pair, `PairInstallation` plans
+/// the writes, and `ReadTrial` tests that the service can read the result. The *key's group* is
+/// `Layout.group`, through which the service normally reads its files. A *wrapper* is a program
+/// that `ExecStart=` runs in order to start the daemon.
+///
+/// In these cases the command can succeed without a warning, although the service keeps its old
+/// certificate or cannot start again:
 ///
 /// - The unit is not named `vault-redirector.service`, as with a template's instance.
 /// - A wrapper script is itself named `vault-redirector`.
 /// - `RootDirectory=` or a bind mount gives the service another `/etc/vault-redirector`.
-/// - An `ExecStartPre=` copies a pair in, and so overwrites the new one.
-/// - The service is root without `CAP_DAC_OVERRIDE`, and another user renews, who then owns the new
-///   files.
+/// - An `ExecStartPre=` copies in another pair, which overwrites the new pair.
+/// - The service runs as root without `CAP_DAC_OVERRIDE`, and another user runs this command and so
+///   owns the new files.
 ///
-/// A user other than root can get exit code 71 if a live file has a group that this user lacks.
-/// Without D-Bus, such a user sees neither the service's user nor its drop-ins.
+/// A user other than root can get exit code 71 if an installed file has a group that this user is
+/// not in. Without D-Bus, such a user cannot see the service's `User=` or its drop-ins.
 struct InstallCertificate {
-  /// The running process keeps its user, groups and environment, so it may not see the new pair.
+  /// What to do after editing the unit. The restart is needed because the running daemon keeps its
+  /// old user, groups and environment, and so may not see the new pair.
   static let stepsAfterUnitChange =
     "run `systemctl daemon-reload`, repeat this command, and only then run "
     + "`systemctl restart vault-redirector`"
@@ -42,7 +50,8 @@ struct InstallCertificate {
   private func install() throws(CommandError) {
     let chain = NamedBytes(name: request.chain, bytes: try host.readStream(request.chain))
     let key = NamedBytes(name: request.key, bytes: try host.readStream(request.key))
-    // A set-up that has the lock may be waiting for the service, and the service for this command.
+    // When run from the service's own unit, do not wait for the lock. A setup command may hold the
+    // lock while it waits for the service, which would be a deadlock.
     let begun =
       try host.isInsideService ? Transaction(withoutWaitingOn: host) : Transaction(on: host)
     guard let transaction = begun else {
@@ -68,7 +77,8 @@ struct InstallCertificate {
       throw CommandError(exitCode: check.exitCode, message: Self.remedy(for: check.exitCode))
     }
     let service = try? host.unit(SystemdUnit.service)
-    // Without a running service, a rotation takes nothing down.
+    // If the service is running, refuse to install files that it might not use, or could not read.
+    // A stopped service has no clients to lose.
     let protectsService = service?.isActive == true && !request.isForced
     let hasWrapper = invocation?.hasWrapper == true
     if hasWrapper, protectsService, !host.exists(slot.chain) {
@@ -105,9 +115,11 @@ struct InstallCertificate {
     }
   }
 
+  /// Installs the pair in `slot`, and prints the result.
+  ///
   /// - Parameters:
-  ///   - service: nil if there is no such unit, or it cannot be queried.
-  ///   - refusesUnreadable: false if a pair that the service cannot read only gets a warning.
+  ///   - service: Nil if the service's unit does not exist or cannot be queried.
+  ///   - refusesUnreadable: Whether to fail, rather than warn, if the service cannot read the pair.
   private func write(
     chain: [UInt8], key: [UInt8], to slot: CertificateSlot, of service: SystemdUnit?,
     superseding source: Source?, in transaction: Transaction, refusesUnreadable: Bool
@@ -125,7 +137,7 @@ struct InstallCertificate {
           "warning: \(service.name) has changed on disk, and the files' access follows the unit that "
             + "systemd has loaded; \(Self.stepsAfterUnitChange)")
       }
-      // A script may give a first pair to the service afterwards.
+      // Only warn if a file is new, since a script may give the service access to it afterwards.
       let isBinding = refusesUnreadable && !installation.createsFile
       let trial = ReadTrial(
         service: service, installation: installation, isBinding: isBinding, host: host)
@@ -137,14 +149,16 @@ struct InstallCertificate {
         "\(link) was a symbolic link, and is now a file: later changes of its target no longer reach "
           + "the service")
     }
-    // The files may not be those that the operator means, as with the backups after a refusal.
+    // Print the serial number, so that the operator notices the wrong files. After a rejected
+    // rotation, for example, the `~` files have an older certificate than the operator may expect.
     if let leaf = CertificateFacts.ofLeaf(in: chain) {
       host.say("serial=\(leaf.serial), valid until \(WallClock.text(leaf.notAfter))")
     }
     host.say("\(installation.changes.isEmpty ? "already installed:" : "installed") \(slot.files)")
   }
 
-  /// Keeps following from installing what set-up's source has now: this command is the later action.
+  /// Records the source files' present content as seen, so that the next sync does not install it
+  /// over this command's pair.
   private func supersede(_ source: Source, warnings: inout [String]) throws(CommandError)
     -> [FileChange]
   {
@@ -167,14 +181,16 @@ struct InstallCertificate {
   private func requirements(of slot: CertificateSlot, in settings: Settings?) -> PairRequirements {
     var service =
       settings?.requirements(ofPairAt: slot.chain, resolve: host.resolvedPath) ?? PairRequirements()
-    // No process runs with that policy, and the certificate of the one that does must not expire.
+    // If OpenSSL cannot use the configured TLS policy, check against the intermediate policy. A
+    // running daemon must have started with other settings, and still needs its renewal.
     if !service.policy.isUsable { service.policy = .intermediate }
     return service
   }
 
-  /// A unit that cannot start must not let the certificate of its running process expire.
+  /// The arguments and environment of the service's next start, or nil if they cannot be read.
   ///
-  /// - Returns: nil if the settings cannot be read.
+  /// A failure is only a warning. Even if the unit is broken, its daemon may still be running with
+  /// a certificate that needs renewing.
   private func serviceInvocation() -> Invocation? {
     do {
       if let expanded = try host.expandedInvocation() { return expanded }

@@ -1,32 +1,37 @@
 import Configuration
 
-/// The changes that put a new pair into a slot, and keep the previous pair as `FILE~`. Half a pair,
-/// or a damaged one, is nothing to go back to, so its files get numbered backups instead.
+/// The file changes that install a new pair in a slot, for the install command, a sync and the
+/// setup command. The previous pair is kept as `FILE~`, so that the operator can go back to it. An
+/// incomplete or damaged pair gets numbered backups instead, and leaves the `~` files alone.
 ///
-/// The files usually go to root and the key's group. A service outside that group could not read
-/// them, so each of its files keeps its permissions, wherever that gives a key no new reader.
+/// The new files usually belong to root and the key's group (`Layout.group`). If the service is
+/// outside that group, each file keeps its permissions instead, unless that would let someone new
+/// read a private key.
 struct PairInstallation {
-  /// A file of such a service that does not keep its permissions.
+  /// A file that should keep its permissions (see `keepsAccess`), but cannot.
   struct ChangedAccess {
     let path: String
     let reason: String
   }
 
-  /// Empty if this pair is live, so that a repeated command does not overwrite the previous pair.
+  /// Empty if the pair is already installed and its permissions need no repair. A repeated command
+  /// thus leaves the `~` files alone.
   private(set) var changes: [FileChange] = []
   private(set) var changedAccess: [ChangedAccess] = []
-  /// The symbolic links that become files.
+  /// The paths that are symbolic links now, and will be replaced by regular files.
   private(set) var replacedLinks: [String] = []
-  /// The files that such a service has to read by rights of its own, whether they change or not.
+  /// The files that the service must read without the key's group, whether they change or not.
+  /// `ReadTrial` tests them.
   let pathsToTry: [String]
   /// Whether a file of the pair does not exist yet.
   let createsFile: Bool
 
-  /// - Parameter keepsAccess: the service is neither root nor in the key's group.
+  /// - Parameter keepsAccess: Whether the files should keep their permissions, because the service
+  ///   is neither root nor in the key's group.
   init(
     chain: [UInt8], key: [UInt8], in slot: CertificateSlot, keepsAccess: Bool, on host: any Host
   ) throws(CommandError) {
-    // systemd reads a credential as root.
+    // A `LoadCredential=` file need not keep its permissions, because systemd reads it as root.
     let keepsChainAccess = keepsAccess && !slot.isChainCredential
     let keepsKeyAccess = keepsAccess && !slot.isKeyCredential
     var files: [ReplacedFile]
@@ -48,13 +53,15 @@ struct PairInstallation {
 
     let isInstalled = files.allSatisfy { $0.old?.bytes == $0.newBytes }
     if isInstalled {
-      // The key's group is no repair for a service that lacks it.
+      // The content is in place, so rewrite the files only to give them the key's group. Skip those
+      // that keep their permissions, since the group would not help a service outside it.
       files.removeAll { $0.keepsAccess || $0.newPermissions != nil }
       if files.allSatisfy({ host.isReadableByService($0.path) }) { return }
     } else if host.canLoad(slot) {
       changes += files.compactMap { $0.backup(at: $0.path + "~") }
     } else {
-      // What remains may be an agent's only key.
+      // The installed pair is incomplete or damaged. Back up its files anyway, since one may have
+      // the only copy of an agent's key.
       for file in files where file.old?.bytes != file.newBytes {
         let path = try FileChange.numberedBackupPath(of: file.path, on: host)
         if let backup = file.backup(at: path) { changes.append(backup) }

@@ -2,25 +2,27 @@ import Configuration
 import Glibc
 import Sys
 
-/// Lets a copy of the service's unit open a staged pair. Owners, modes, ACLs, capabilities and the
-/// sandbox all have a part in that, so only the kernel can tell whether a restart will work.
+/// Tests whether the service could read a staged pair, by opening the files in a temporary copy of
+/// its unit (`UnitCopy`). Owners, modes, ACLs, capabilities and the sandbox all affect access, so
+/// only the kernel can tell.
 ///
-/// The copy has the service's user, groups and capabilities, and most of its sandbox. It lacks the
-/// mounts of `StateDirectory=` and its like, the credentials, the AppArmor profile and
-/// `ExecStartPre=`, and cannot see a wrapper that changes the user. So a unit that runs `chown` on
-/// the pair before its start can be denied falsely, and needs `--force`.
+/// The temporary unit has the service's user, groups and capabilities, and most of its sandbox. It
+/// lacks the mounts of `StateDirectory=` and similar settings, the credentials, the AppArmor
+/// profile and `ExecStartPre=`. It also skips any wrapper that changes the user. So the trial can
+/// fail wrongly, as for a unit that runs `chown` on the pair before it starts. The operator then
+/// needs `--force`.
 ///
-/// Where no copy can run, each file whose access changes gets a warning. Without root and without
-/// D-Bus there is not even that, because the unit cannot be queried.
+/// If no temporary unit can run, each file whose permissions change gets a warning. On a host
+/// without D-Bus, a user other than root cannot query the unit, and so gets no warning.
 struct ReadTrial {
-  /// It is neither root nor in the key's group.
+  /// The service's unit, whose user is neither root nor in the key's group.
   let service: SystemdUnit
   let installation: PairInstallation
-  /// Whether a denial refuses the pair. Otherwise it is a warning.
+  /// Whether an unreadable file fails the installation. If false, it only causes a warning.
   let isBinding: Bool
   let host: any Host
 
-  /// In the copy: for each file, 0 or the errno of open(2).
+  /// Runs in the temporary unit. Returns 0 for each file that opens, and otherwise the errno.
   static func open(_ paths: [String]) -> [Int32] {
     paths.map { path in
       do throws(FileContents.Failure) {
@@ -34,15 +36,15 @@ struct ReadTrial {
     }
   }
 
-  /// Call it when the installation's changes are staged.
+  /// Runs the trial, and returns its warnings. The installation's changes must be staged.
   ///
-  /// - Returns: warnings.
-  /// - Throws: that the service could not read the pair.
+  /// - Throws: If the service could not read the pair, and `isBinding` is set.
   func run() throws(CommandError) -> [String] {
     if installation.pathsToTry.isEmpty { return [] }
     let denied: [String]?
     do { denied = try deniedPaths() } catch {
-      // A unit that cannot start must not let the certificate of its running process expire.
+      // Only warn. Even if the unit is broken, its daemon may still be running and need the
+      // renewal.
       return ["cannot try the files as the service: \(error)"] + untriedWarnings
     }
     guard let denied else { return untriedWarnings }
@@ -58,7 +60,8 @@ struct ReadTrial {
       message: "\(problem); \(remedy). Or add --force, and change the files' access yourself")
   }
 
-  /// The live paths of the files that the copy may not open; nil if no copy can run.
+  /// The installed paths of the files that the service may not open. Nil if no temporary unit can
+  /// run.
   private func deniedPaths() throws(CommandError) -> [String]? {
     let installedPaths = installation.pathsToTry
     let tried = installedPaths.map { path in
@@ -68,7 +71,8 @@ struct ReadTrial {
     let denied = zip(installedPaths, codes).filter { _, code in code == EACCES }.map { path, _ in
       path
     }
-    // A sandbox that mounts single files does not show the staged ones, for example.
+    // Any error but EACCES means that the trial itself has failed. For example, a sandbox that
+    // mounts single files hides the staged files.
     if denied.isEmpty, let index = codes.firstIndex(where: { $0 != 0 }) {
       throw CommandError(
         exitCode: .osError,
@@ -84,7 +88,8 @@ struct ReadTrial {
     }
   }
 
-  /// The repeated command gives the files to that group, which only a new process has.
+  /// The remedy is to add the service to the key's group. Repeating the install command then gives
+  /// the files that group, and the restart gives it to the daemon.
   private var remedy: String {
     "add SupplementaryGroups=\(host.layout.group) to the unit, "
       + InstallCertificate.stepsAfterUnitChange

@@ -1,7 +1,8 @@
 import Configuration
 import TLS
 
-/// The command line of `vault-redirector-install-certificate`, or the variables of its hook.
+/// The install command's arguments. If they name no files, the command runs as a hook, and takes
+/// the paths from certbot's or lego's environment variables.
 struct RenewalRequest {
   private static let usage = "usage: vault-redirector-install-certificate [--force] CHAIN KEY"
   static let help = """
@@ -17,8 +18,9 @@ struct RenewalRequest {
   let chain: String
   let key: String
   let isForced: Bool
-  /// Nobody watches a hook, and certbot never repeats a hook. So a hook refuses only what is worse
-  /// than the live pair, while a manual run reports every fault.
+  /// Whether certbot or lego runs the command. Nobody watches a hook, and certbot never retries
+  /// one. So a hook rejects only a pair that is worse than the current pair, while a manual run
+  /// reports every fault.
   private let isHook: Bool
 
   var caller: PairDecision.Caller { isHook && !isForced ? .hook : .command(isForced: isForced) }

@@ -2,14 +2,18 @@ import Configuration
 import Sys
 import TLS
 
-/// One file that the service reads, with its bytes and its access before and after the change.
+/// One file that the service reads, with its content and permissions before and after it is
+/// replaced.
 struct ReplacedFile {
   let path: String
   let newBytes: [UInt8]
+  /// Whether the file should keep its permissions, because the service is neither root nor in the
+  /// key's group (`Layout.group`).
   let keepsAccess: Bool
   /// Nil if there is no such file yet.
   let old: ExistingFile?
-  /// Both are nil for a file that goes to the key's group.
+  /// The permissions of the backup and, below, of the new file. Nil stands for the default: the
+  /// key's group and mode 640.
   private var backupPermissions: Permissions?
   private(set) var newPermissions: Permissions?
   /// Why the file cannot keep its permissions, although it should.
@@ -36,28 +40,34 @@ struct ReplacedFile {
     }
   }
 
-  /// For the key's file. Whoever could read a placeholder or a chain there is not meant to read a key.
+  /// Removes the ACL and the access of "others" if the key's file had no private key before. Users
+  /// who could read a placeholder or a chain there are not meant to read a key.
   mutating func protectFirstKey() {
     guard let old, let newPermissions, !containsPrivateKey(old.bytes) else { return }
     setPermissions(to: newPermissions.ownerAndGroupOnly, because: "it had no private key before")
   }
 
-  /// For the chain's file, which is often public, and gets the key too if the new pair is in one file.
+  /// Gives the chain's file the permissions of `keyFile` if the new chain includes a private key. A
+  /// chain's file is often world-readable.
   mutating func protectKey(like keyFile: ReplacedFile) {
     guard containsPrivateKey(newBytes) else { return }
-    // A closed directory may be all that protects the key's file.
+    // The key's file may have a loose mode, and rely on its directory for protection. So in another
+    // directory, only the owner gets access.
     let isBeside = parentDirectory(of: path) == parentDirectory(of: keyFile.path)
     let permissions = isBeside ? keyFile.newPermissions : keyFile.newPermissions?.ownerOnly
     setPermissions(to: permissions, because: "the new chain's file has a private key")
   }
 
+  /// Sets `newPermissions`, and records `reason` as the obstacle if they differ from the old ones.
+  /// Owner root with mode 600 is never kept: see `Permissions.isRootsPrivate`.
   private mutating func setPermissions(to permissions: Permissions?, because reason: String) {
     newPermissions = permissions?.isRootsPrivate == true ? nil : permissions
     let isKept = newPermissions != nil && newPermissions == old?.permissions
     obstacle = isKept ? nil : obstacle ?? reason
   }
 
-  /// The backup of a link's target has the key's group and mode 640, whatever the target's mode.
+  /// The change that saves the old content at `backupPath`, or nil if the file is new. If the file
+  /// is a symbolic link, the backup gets the key's group and mode 640, whatever the target's mode.
   func backup(at backupPath: String) -> FileChange? {
     guard let old else { return nil }
     let access = backupPermissions.map(FileContent.Access.exactly) ?? .keyGroupOnly

@@ -2,9 +2,11 @@ package import Configuration
 import Sys
 package import TLS
 
-/// `--check-replacement`: whether the configured certificates can replace the one that is live.
+/// `--check-replacement`: prints whether the configured certificates can replace the current one,
+/// at `currentPath`.
 ///
-/// The exit code is the command's, for a person. The last line is the hook's action, for scripts.
+/// The exit code is the one that the install command would give an operator. The last line says
+/// what the more lenient hook would do, and is meant for scripts.
 package func printReplacementCheck(
   _ tls: TLSConfiguration, currentPath: String, isClientCertificate: Bool
 ) throws(CommandError) -> ExitCode {
@@ -14,19 +16,19 @@ package func printReplacementCheck(
   }
   let check = ReplacementCheck(replacements, in: tls, by: .command(isForced: false))
   let actions = ReplacementCheck(replacements, in: tls, by: .hook).actions.map(\.word)
-  // With several certificates, the gravest action applies.
+  // With several certificates, report the most severe action.
   let word = ["refuse", "skip", "wait"].first(where: actions.contains) ?? "install"
   let lines = check.lines + check.approval(for: currentPath) + ["renewal: \(word)"]
   try Console.print(lines.joined(separator: "\n") + "\n")
   return check.exitCode
 }
 
-/// A `PairDecision` as a command reports it.
+/// Turns a `PairDecision` into the lines and the exit code that a command reports.
 struct ReplacementCheck {
   private(set) var lines: [String] = []
-  /// Of the objections.
+  /// Success unless `lines` has an error.
   private(set) var exitCode = ExitCode.success
-  /// One for each pair; `reject` alone if one cannot be loaded.
+  /// The action for each pair, or a single `reject` if any pair cannot be loaded.
   private(set) var actions: [PairDecision.Action] = []
   private let replacements: Result<[Replacement], TLSError>
   private let tls: TLSConfiguration
@@ -50,7 +52,7 @@ struct ReplacementCheck {
     }
   }
 
-  /// - Parameter current: nil if there is no such file.
+  /// - Parameter current: The chain to be replaced, or nil if there is none.
   init(
     chain: NamedBytes, key: NamedBytes, replacing current: [UInt8]?, for service: PairRequirements,
     by caller: PairDecision.Caller
@@ -67,9 +69,9 @@ struct ReplacementCheck {
     ReplacementCheck(replacements, in: tls, by: .reload).actions[0]
   }
 
-  /// One line if the pair has no fault, and otherwise none.
+  /// The line that says that the pair is acceptable. Empty if the pair has a fault.
   ///
-  /// - Parameter currentFiles: where the live pair was looked for.
+  /// - Parameter currentFiles: The paths of the current pair, for the message.
   func approval(for currentFiles: String) -> [String] {
     if hasFault { return [] }
     if (try? replacements.get())?.first?.hasCurrentChain == true {
@@ -81,13 +83,14 @@ struct ReplacementCheck {
   private mutating func report(_ decision: PairDecision) {
     actions.append(decision.action)
     lines += decision.warnings.map { "warning: \($0)" }
-    // A pair that waits is installed.
+    // A hook installs a pair that will soon be valid (`wait`), so its faults are only warnings.
     var isPairRejected = true
     if case .wait = decision.action { isPairRejected = false }
     let faults = decision.objections + decision.tolerated
     let isRejectedByClients = faults.contains { if case .rejected = $0 { true } else { false } }
     for fault in faults where fault != .older {
-      // A broken chain explains why it reaches no known root.
+      // Omit the unknown CA if clients reject the chain anyway. A broken chain may be the very
+      // reason why it leads to no known root.
       if case .otherAuthority = fault, isRejectedByClients { continue }
       hasFault = true
       let isError = isPairRejected && decision.objections.contains(fault)
@@ -118,7 +121,7 @@ extension PairDecision.Action {
 }
 
 extension TLSError {
-  /// For a pair that is about to be installed.
+  /// The error's text for a pair that is about to be installed. A key mismatch also gets a remedy.
   var withRemedy: String {
     guard case .keyMismatch(_, _, _, hasNoLeaf: false) = self else { return description }
     return "\(self); use the key that this certificate was issued for"

@@ -1,11 +1,12 @@
 import Configuration
 import Discovery
 
-/// A risk and its remedy: a setting of `vault-redirector-setup` that is missing, a setting that has a
-/// cost, or a need of Vault's storage. Nothing is broken yet, so advice changes neither the status
-/// nor the exit code. Its properties are the JSON keys.
+/// A risk that the diagnosis points out, with its remedy. The risk comes from a recommended setting
+/// that is missing, a setting that has a cost, or Vault's storage backend. Nothing is broken yet,
+/// so advice changes neither the report's status nor the exit code. The properties are the JSON
+/// keys.
 ///
-/// The setup command prints advice too, but not in a dry run. A plain `--diagnose` gives only the
+/// The setup command prints advice too, except in a dry run. A plain `--diagnose` gives only the
 /// advice on the passthrough port.
 struct Advice: Codable, Equatable {
   /// A stable name for scripts.
@@ -13,9 +14,11 @@ struct Advice: Codable, Equatable {
   let message: String
   let remedy: String
 
+  /// The advice on the service's settings and on Vault's storage.
+  ///
   /// - Parameters:
-  ///   - cluster: the ID of the target's cluster, if that is known.
-  ///   - storage: the target's storage, if that is known.
+  ///   - cluster: The ID of the target's cluster, or nil if it is unknown.
+  ///   - storage: The target's storage backend, or nil if it is unknown.
   static func all(
     for configuration: DaemonConfiguration, cluster: String?, storage: Storage?
   ) -> [Advice] {
@@ -77,7 +80,8 @@ struct Advice: Codable, Equatable {
     return advice
   }
 
-  /// For a local unit of Vault.
+  /// Advises that Vault's unit on this host should pause the redirectors before it stops. Nil if
+  /// its first `ExecStop=` already does.
   static func pause(in unit: SystemdUnit) -> Advice? {
     let programs = unit.commands("ExecStop").compactMap(\.first)
     let position = programs.firstIndex { $0.hasSuffix(PauseDropIn.program) }
@@ -93,7 +97,8 @@ struct Advice: Codable, Equatable {
 }
 
 extension Advice {
-  /// Each remedy begins with Vault: a change of our own setting alone would fail calls.
+  /// The advice on a passthrough setting. Each remedy begins with a change to Vault, because
+  /// changing only the redirector's setting would fail calls.
   init(_ tradeOff: PassthroughTradeOff) {
     switch tradeOff {
     case .noProxyHeader:

@@ -2,11 +2,12 @@ import Configuration
 import Sys
 import TLS
 
-/// The listener's own certificates, and the other TLS files.
+/// Checks that the redirector's own certificates and other TLS files load, that clients would
+/// accept the certificates, and when they expire.
 struct CertificateCheck: DiagnosticCheck {
   let tls: TLSConfiguration?
   let settings: Settings
-  /// Unix time.
+  /// The current Unix time.
   let now: Int64
 
   private let name = "certificate"

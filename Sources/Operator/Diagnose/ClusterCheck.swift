@@ -1,7 +1,7 @@
 import Discovery
 import Redirect
 
-/// What discovery found: Consul and its token, the members, and the active node.
+/// Reports what discovery found: Consul and its token, the members, and the active node.
 struct ClusterCheck: DiagnosticCheck {
   static let activeNodeCheck = "active_node"
   static let caBundleRemedy =
@@ -75,7 +75,8 @@ struct ClusterCheck: DiagnosticCheck {
     return .warn(name, "\(message), but: \(warning)", remedy: "correct that cause; \(verdicts)")
   }
 
-  /// The last column of `--print-target`, which the service's commands do not have.
+  /// Why each node is or is not the target, as in the last column of `--print-target`. The remedies
+  /// quote this text, because `vault-redirector-diagnose` has no such flag.
   private var verdicts: String {
     let verdicts = table.rows.map { row in
       "\(row.name) is \(row.verdict.replacing("no: ", with: "not chosen: ", maxReplacements: 1))"
@@ -83,8 +84,11 @@ struct ClusterCheck: DiagnosticCheck {
     return verdicts.isEmpty ? "no node is known" : verdicts.joined(separator: "; ")
   }
 
-  /// The diagnosis starts without a target, so it probes no node in maintenance, and cannot tell
-  /// whether that node is the leader. Empty without probes, where maintenance ends any target.
+  /// A note that a running daemon may still have a target, although the diagnosis found none.
+  ///
+  /// With probes, a daemon keeps a target that goes into Consul maintenance. The diagnosis starts
+  /// without a target, so it does not probe such a node, and cannot tell whether the node is
+  /// active. Without probes, maintenance removes the target, and the note is empty.
   private var maintenanceNote: String {
     guard table.status.isVerified, !table.nodesInMaintenance.isEmpty else { return "" }
     let names = table.nodesInMaintenance.joined(separator: " or ")
@@ -96,7 +100,7 @@ struct ClusterCheck: DiagnosticCheck {
     if table.status.nodes.contains(where: { $0.state == .active && $0.fault == .notAllowed }) {
       return MemberCheck.allowRemedy
     }
-    // Probes find the active node without that check.
+    // A missing `--checkid` check matters only without probes. Probes find the active node anyway.
     if let check = table.missingCheck, !table.status.isVerified {
       return
         "no listed instance has the check \(check) that -C (--checkid) names, so even the leader "
@@ -104,7 +108,8 @@ struct ClusterCheck: DiagnosticCheck {
     }
     if memberChecks.contains(where: \.isUnhealthy) { return "fix the members above; \(verdicts)" }
     if consulListsOnlyStandbys { return "\(Self.unlistedLeaderRemedy); \(verdicts)" }
-    // The reason for a downgrade has its own remedy, which a general one would contradict.
+    // The remedy for seeds, below, does not suit a leader that is excluded for using plain http.
+    // That node's verdict has its own remedy.
     guard table.status.source == .seed, !table.faults.contains(.downgrade) else {
       return "correct what excludes the leader; \(verdicts)"
     }

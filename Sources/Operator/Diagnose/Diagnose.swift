@@ -5,7 +5,7 @@ import Telemetry
 
 /// `--diagnose`: runs discovery once, checks the result as a client would, and prints each check.
 ///
-/// - Parameter vaultSecurity: the CAs and the client certificate for connecting to the target.
+/// - Parameter vaultSecurity: The CAs and the client certificate for connecting to the target.
 package func diagnose(
   _ configuration: DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool
 ) throws(CommandError) -> ExitCode {
@@ -14,7 +14,8 @@ package func diagnose(
   return report.exitCode
 }
 
-/// The report without the advice for a service, and what discovery has found.
+/// Runs discovery and every `DiagnosticCheck`. Returns the report, and what discovery found. The
+/// report lacks `Advice.all`, which only `ServiceDiagnosis` adds.
 func runChecks(
   _ configuration: DaemonConfiguration, vaultSecurity: OutboundSecurity
 ) -> (DiagnosticReport, NodeTable) {
@@ -46,12 +47,14 @@ func runChecks(
 
 /// One topic of `--diagnose`.
 protocol DiagnosticCheck {
-  /// May block on the network. Empty if the topic does not apply.
+  /// Returns no results if the topic does not apply. It may block on the network.
   func run() -> [CheckResult]
 }
 
-/// Follows a remedy that may change `api_addr` from a load balancer's address.
+/// The ending for a remedy that may make the operator change Vault's `api_addr`. The OIDC issuer
+/// defaults to `api_addr`, so the change could invalidate identity tokens.
 let issuerCaution = "; before you change api_addr, set Vault's OIDC issuer, which defaults to it"
 
-/// For a node's name that resolves to loopback, as Debian's installer and cloud-init leave it.
+/// The remedy for a node whose name resolves to loopback on this host. Debian's installer and
+/// cloud-init write such a line in /etc/hosts.
 let hostsRemedy = "give that name this host's real address in /etc/hosts, in place of 127.0.1.1"

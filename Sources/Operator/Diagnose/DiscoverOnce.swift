@@ -3,17 +3,19 @@ import Discovery
 import Sys
 import Telemetry
 
-/// One round of discovery, as a daemon with this configuration would see it.
+/// Runs one round of discovery, as a daemon with this configuration would. It reads the state file,
+/// but ignores the saved target.
 func discoverOnce(_ configuration: DaemonConfiguration, timeLimit: Duration = .seconds(15))
   -> NodeTable
 {
   var discovery = configuration.discovery
-  // Nothing is bound here, but a daemon with these options would not redirect to itself.
+  // This command binds no port, but must exclude the daemon's own addresses as the daemon would.
   discovery.targets.listeners = configuration.endpoints.map(\.address)
   if let path = configuration.stateFile {
     discovery.saved = SavedState.read(path, or: discovery.saved, log: .silent).withoutTarget
   }
-  // Many nodes need many descriptors. If this fails, the table names the nodes that were not probed.
+  // Probing many nodes needs many file descriptors. If the limit cannot be raised, the table names
+  // the nodes that were not probed.
   try? FileDescriptor.raiseLimit()
   return discoverNodes(discovery, log: .silent, timeLimit: timeLimit)
 }

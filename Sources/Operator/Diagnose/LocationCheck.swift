@@ -2,12 +2,14 @@ import Discovery
 import Redirect
 import Sys
 
-/// The redirect's `Location`, as an ordinary client on this host sees it.
+/// Visits the redirect's `Location` as an ordinary client on this host would, and checks its
+/// address, connection, certificate and health.
 ///
-/// Without a configured CA, an unknown CA is only a warning. So is a certificate for another name,
-/// if `VAULT_TLS_SERVER_NAME` is set and clients can use the passthrough port.
+/// An unknown CA is only a warning if no CA is configured. A certificate for another name is only a
+/// warning if `VAULT_TLS_SERVER_NAME` is set and clients can use the passthrough port.
 struct LocationCheck: DiagnosticCheck {
-  /// No proxy has a route for this name (RFC 6761), and Vault accepts any name.
+  /// A reserved name (RFC 6761) for the `Host` header. No proxy routes it, but Vault accepts any
+  /// name.
   private static let foreignHost = "vault-redirector.invalid"
 
   let table: NodeTable
@@ -19,6 +21,7 @@ struct LocationCheck: DiagnosticCheck {
   /// Whether all public listeners are on loopback, so that all clients are local.
   let listensOnLoopback: Bool
 
+  /// The remedy that names the settings that determine the target's host.
   private var otherTarget: String {
     let hint = nodeNameRemedy.map { ": \($0.text)" } ?? ""
     return switch table.status.source {
@@ -28,7 +31,7 @@ struct LocationCheck: DiagnosticCheck {
     }
   }
 
-  /// Where the target's scheme comes from.
+  /// The settings that determine the target's scheme, for a remedy.
   private var scheme: String {
     switch table.status.source {
     case .consul: "--https (-S) or --target-template"
@@ -45,7 +48,8 @@ struct LocationCheck: DiagnosticCheck {
       let remedy = "add the name to DNS, or \(otherTarget)"
       return [.fail("location_address", "cannot resolve \(error.reason)", remedy: remedy)]
     case .success(var addresses):
-      // Remote clients do not have this host's /etc/hosts, so they come where the probes do.
+      // If the target's name resolves only to loopback here, try the address that the probes use
+      // first. Remote clients do not have this host's /etc/hosts, so they connect to that address.
       let probed = table.status.targetAddresses.first.flatMap {
         SocketAddress(numeric: $0, port: 0)
       }
@@ -63,8 +67,9 @@ struct LocationCheck: DiagnosticCheck {
     }
   }
 
-  /// The CLIs and agents send the node the `Host` that they have sent us. A proxy that routes by that
-  /// header fails them, while curl works.
+  /// Warns if a proxy in front of the node routes by the `Host` header. After a redirect, the CLIs
+  /// and agents still send the `Host` that they sent to the redirector. Such a proxy fails their
+  /// requests, although curl works.
   private func firstHost(
     at target: RedirectTarget, _ probe: LocationProbe, _ addresses: [SocketAddress]
   ) -> [CheckResult] {
@@ -130,7 +135,7 @@ struct LocationCheck: DiagnosticCheck {
       let message = "the node's certificate has only a common name, which Vault's CLI rejects"
       let remedy = "issue one with \(target.host) as a subject alternative name"
       return [connected, .fail(certificate, message, remedy: remedy)]
-    // All nodes share one certificate, as in HashiCorp's modules for AWS.
+    // The nodes may share one certificate on purpose, as in HashiCorp's modules for AWS.
     case .wrongName where relays && security.serverName != nil:
       let message =
         "the node's certificate is valid for \(security.serverName ?? ""), and not for "
@@ -168,7 +173,8 @@ struct LocationCheck: DiagnosticCheck {
     }
   }
 
-  /// Without probes, discovery does not know the cluster.
+  /// The cluster ID of the node that discovery chose, or nil if it is unknown. Without probes,
+  /// discovery does not have the ID, so this asks the node at its address in Consul.
   private var discoveredCluster: String? {
     guard table.cluster == nil, let address = table.registeredAddress, let node = table.node else {
       return table.cluster
@@ -187,7 +193,7 @@ struct LocationCheck: DiagnosticCheck {
     }
     return switch state {
     case .active: .ok(name, message)
-    // A standby forwards requests, and a rate limit passes.
+    // These only warn, because a standby forwards requests, and a rate limit is temporary.
     case .standby, .performanceStandby, .rateLimited: .warn(name, message, remedy: remedy)
     default: .fail(name, message, remedy: remedy)
     }
@@ -195,7 +201,7 @@ struct LocationCheck: DiagnosticCheck {
 }
 
 extension RedirectTarget {
-  /// Whether the host is a name that may mean one thing here, and another to clients.
+  /// Whether the host is a name that clients may resolve differently from this host.
   var dependsOnResolver: Bool {
     SocketAddress(numeric: host, port: 0) == nil && host.lowercased() != "localhost"
   }

@@ -17,7 +17,7 @@ struct MemberCheck {
     return .warn("member", message, remedy: remedy)
   }
 
-  /// Whether its state is a fault. An excluded node can be healthy.
+  /// Whether the node's state is a problem, such as sealed. An excluded node can still be healthy.
   var isUnhealthy: Bool { stateRemedy != nil }
 
   private var message: String {
@@ -44,8 +44,10 @@ struct MemberCheck {
     return stateRemedy
   }
 
-  /// Only an address is warned of. Healthy sites have instances without a required tag or without
-  /// the check of `-C`, and another cluster has its own warning.
+  /// The remedy for a standby that is excluded because of its address, and otherwise nil.
+  ///
+  /// Other exclusions get no warning here. A healthy site can have Consul instances that lack a
+  /// required tag or the `--checkid` check, and a node of another cluster has its own warning.
   private var standbyRemedy: String? {
     guard node.state != .active, case .address = node.exclusion else { return nil }
     return "it would get no client as the leader; \(addressRemedy)"
@@ -60,7 +62,8 @@ struct MemberCheck {
     }
   }
 
-  /// An excluded node is not probed, so nothing suggests that it is unreachable.
+  /// The remedy for a node whose state is unknown. An excluded node is not probed, so its remedy is
+  /// about the exclusion rather than the network.
   private var unknownRemedy: String {
     switch node.exclusion {
     case .address:
@@ -78,7 +81,7 @@ struct MemberCheck {
     }
   }
 
-  /// Nil for a healthy state.
+  /// The remedy for the node's state, or nil if the state is healthy.
   private var stateRemedy: String? {
     switch node.state {
     case .unknown: unknownRemedy

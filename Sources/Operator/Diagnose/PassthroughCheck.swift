@@ -3,9 +3,10 @@ import Passthrough
 import Redirect
 import Sys
 
-/// Whether the passthrough port can reach the active node, and the node accepts its PROXY header.
+/// Checks that the passthrough port can reach the active node, and that the node accepts the PROXY
+/// header.
 struct PassthroughCheck: DiagnosticCheck {
-  /// Nil without that port.
+  /// Nil if there is no passthrough port.
   let settings: PassthroughSettings?
   let table: NodeTable
   /// Whether the port listens beyond loopback.
@@ -27,7 +28,8 @@ struct PassthroughCheck: DiagnosticCheck {
       return (address, judge(trial, at: address))
     }
     let (address, result) = results.first { $0.1.status == .ok } ?? results[0]
-    // A standby counts too: it may be active at any moment.
+    // Collect the nodes' names that resolve to loopback. Standbys count too, as any may become
+    // active.
     var hosts = Set(table.loopbackHosts.values)
     if address.isLoopback, node.target.dependsOnResolver { hosts.insert(node.target.host) }
     guard hasRemoteClients else { return [result] }

@@ -1,19 +1,21 @@
 import Configuration
 import Sys
 
-/// Whether the service itself serves. The other checks run in a copy of its unit, so they pass while
-/// the service is stopped, or still runs with older settings.
+/// Checks the state of the real service. The `DiagnosticCheck`s run in a temporary copy of its
+/// unit, so they pass even if the service is stopped, or still runs with older settings.
 struct ServiceCheck {
-  /// A process that has just started may take as long to find the target as the diagnosis may.
+  /// How long to wait for a daemon that has just started to find its target. The diagnosis gives
+  /// its own discovery the same time.
   private static let targetWaitSeconds = 15
-  /// The service loads changed files once they have settled, and reports its status each second.
+  /// How long to wait for the daemon to accept corrected TLS files. It loads files once they have
+  /// stopped changing, and reports its status each second.
   private static let reloadWaitSeconds = 3
 
   let host: any Host
 
-  /// Empty if nothing is wrong.
+  /// Returns the problems found, and no result for a healthy service.
   ///
-  /// - Parameter expectsTarget: whether the diagnosis has found an active node.
+  /// - Parameter expectsTarget: Whether the diagnosis has found an active node.
   func run(expectsTarget: Bool) throws(CommandError) -> [CheckResult] {
     if expectsTarget { try wait(while: \.reportsNoTarget, seconds: Self.targetWaitSeconds) }
     try wait(while: \.rejectsFiles, seconds: Self.reloadWaitSeconds)
@@ -21,7 +23,7 @@ struct ServiceCheck {
     return [try check(service, expectsTarget: expectsTarget), drain(of: service)].compactMap(\.self)
   }
 
-  /// A drain by a signal lasts until the process ends.
+  /// Warns if the daemon is draining. A drain that SIGRTMIN+1 started does not end by itself.
   private func drain(of service: SystemdUnit) -> CheckResult? {
     guard service.isDraining else { return nil }
     return warning(
@@ -73,7 +75,7 @@ struct ServiceCheck {
     }
     guard service.isStopped else { return nil }
     let sockets = try host.units(service.socketNames)
-    // The first client starts the service.
+    // A stopped service is fine if its socket listens, because the first client starts the service.
     if sockets.contains(where: \.isActive) { return nil }
     let units = sockets.filter(service.uses).map(\.name) + [service.name]
     return warning(

@@ -3,12 +3,19 @@ import Discovery
 import FoundationEssentials
 import Sys
 
-/// `vault-redirector-diagnose`: runs the checks as the service, and adds what only systemd knows.
+/// The diagnosis, `vault-redirector-diagnose`. `OperatorCommand` runs it, and so does the setup
+/// command as its last check.
 ///
-/// The service's `ExecStartPre=` is not run, and a port that is in use shows only once a start has
-/// failed. Each socket unit that is active, enabled or a dependency gets a temporary copy, so a
-/// flag that conflicts with that socket fails as it would at a start. This command adds
-/// `--diagnose` itself, so that flag must not be in `OPTIONS=`.
+/// This folder has the checks, which run in two places. Each `DiagnosticCheck` is part of
+/// `--diagnose`, and runs in a temporary copy of the service's unit (`UnitCopy`), with the
+/// service's user, sandbox and settings. The checks of systemd, the installed files and the source
+/// files run here, as root. A check gives `CheckResult`s, and `Advice` is a risk that has broken
+/// nothing yet.
+///
+/// The temporary unit skips `ExecStartPre=`, and does not notice that a port is in use. That fault
+/// shows only once a real start has failed. The service's socket units are copied too, if they are
+/// active, enabled or a dependency. So a flag that conflicts with a socket fails as it would at a
+/// start. `OPTIONS=` must not contain `--diagnose`, because this command adds that flag.
 struct ServiceDiagnosis {
   let host: any Host
 
@@ -25,7 +32,8 @@ struct ServiceDiagnosis {
     hostChecks += orderingCycle(through: service)
     let sources = SourceCheck(service: service, invocation: invocation, host: host)
     hostChecks += sources.results
-    // Invalid options give no report.
+    // If the service's options are invalid, the temporary unit prints no report, and `inner` is
+    // nil.
     let json = Data(result.output.utf8)
     let inner = try? JSONDecoder().decode(DiagnosticReport.self, from: json)
     hostChecks += try ServiceCheck(host: host).run(expectsTarget: inner?.hasFoundTarget ?? false)
@@ -50,7 +58,7 @@ struct ServiceDiagnosis {
     return exitCode == .success && !exports.isEmpty ? .configuration : exitCode
   }
 
-  /// The part that runs as the service. It prints its report as JSON.
+  /// The part of the diagnosis that runs in the temporary unit. It prints its report as JSON.
   static func runAsService(
     arguments: [String], environment: [String: String]
   ) throws(CommandError) -> ExitCode {
@@ -66,7 +74,8 @@ struct ServiceDiagnosis {
     return report.exitCode
   }
 
-  /// A service that starts without its socket listens on another port, and looks healthy.
+  /// Reports each socket unit that is enabled but inactive, or whose port the daemon does not have.
+  /// A service that has started without its socket listens on another port, and looks healthy.
   private func socketChecks(of service: SystemdUnit) throws(CommandError) -> [CheckResult] {
     guard service.isActive else { return [] }
     let missing = try MissingPort.all(of: service, on: host)
@@ -82,8 +91,11 @@ struct ServiceDiagnosis {
     }
   }
 
-  /// The socket's settings may be what is wrong, and the restart would then close the clients' port.
-  /// Restored settings need the restart too: systemd has closed its own descriptor at the reload.
+  /// The remedy for a failed socket check: a restart, with a caution.
+  ///
+  /// If the socket's settings have changed by mistake, a restart would close the port that clients
+  /// use, so the operator must restore them first. The restart is still needed then, because
+  /// systemd closed its listening socket at the `daemon-reload`.
   private func restartRemedy(for socket: SystemdUnit, of service: SystemdUnit) -> String {
     let restart =
       "systemctl stop \(service.name) && systemctl restart \(socket.name) \(service.name)"
@@ -94,12 +106,12 @@ struct ServiceDiagnosis {
       + "restore the socket's settings and run `systemctl daemon-reload`; to restart: \(restart)"
   }
 
-  /// Says nothing if a query fails, since no cycle was observed.
+  /// Warns if the service is in a systemd ordering cycle. A failed query gives no warning.
   private func orderingCycle(through service: SystemdUnit) -> [CheckResult] {
     guard let cycle = try? OrderingCycle.shortest(through: service, show: host.units) else {
       return []
     }
-    // Ordering our service after multi-user.target is no remedy: that can hang the boot.
+    // Do not suggest `After=multi-user.target` for the service, because that can hang the boot.
     return [
       .warn(
         "ordering_cycle", "a boot can lose one of the units in this ordering cycle: \(cycle)",
@@ -108,7 +120,8 @@ struct ServiceDiagnosis {
     ]
   }
 
-  /// A journal that no running command owns.
+  /// Reports a journal that an interrupted command has left. While the lock is held, the journal
+  /// belongs to a running command.
   private func interruptedTransaction() -> [CheckResult] {
     guard let phase = Journal.Phase.present(on: host), !host.isLocked else { return [] }
     let message = "a set-up or renewal was interrupted, and has left \(phase.path(in: host.layout))"
@@ -119,7 +132,8 @@ struct ServiceDiagnosis {
     return [.fail("transaction", message, remedy: "repeat that run, or roll it back: \(command)")]
   }
 
-  /// An error for each `export NAME=`, without the value, which may be a token.
+  /// An error for each `export NAME=` line in the environment files, since systemd ignores such
+  /// lines. The error omits the value, which may be a token.
   private func ignoredExports(of service: SystemdUnit) -> [String] {
     var errors: [String] = []
     for path in service.environmentFiles {
@@ -140,7 +154,8 @@ struct ServiceDiagnosis {
 extension CommandResult {
   var exitCode: ExitCode { ExitCode(rawValue: status) ?? .osError }
 
-  /// Without the program's name, in whose place the caller prints its own.
+  /// The lines of standard error, without the program's name. The caller prints its own name
+  /// instead.
   var errorLines: [String] {
     errors.split(separator: "\n").map { String($0.trimmingPrefix("vault-redirector: ")) }
   }

@@ -1,6 +1,7 @@
 import Configuration
 
-/// The settings that are likely mistakes. What an operator chooses on purpose is `Advice`.
+/// Reports the settings that are likely mistakes. A risky but deliberate setting gets `Advice`
+/// instead.
 struct SettingsCheck: DiagnosticCheck {
   let configuration: DaemonConfiguration
 

@@ -1,25 +1,29 @@
 import Handover
 
-/// Whether systemd will start the next process as soon as the running process has ended, and keeps
-/// the clients waiting meanwhile. The check reads the unit as it is now, with every drop-in.
+/// Checks that the service's unit allows a quick restart. systemd must keep the client port open,
+/// and start the next daemon as soon as the old one exits. The check reads the unit as it is now,
+/// with every drop-in.
 struct RestartCheck {
   let service: SystemdUnit
   /// The socket units that start the service.
   let sockets: [SystemdUnit]
 
-  /// Why each restart of this unit drains; nil if a restart can be quick.
+  /// Why every restart of this unit must drain, or nil if a restart can be quick.
   var drainReason: DrainReason? {
     let listens = sockets.contains { socket in
       socket.isActive && ["https", "http"].contains(socket["FileDescriptorName"])
     }
     guard listens else { return .noClientSocket }
 
-    // The trial runs the program of the packaged ExecStop= with $OPTIONS.
+    // `try-restart` tests its own program with `$OPTIONS`. That test predicts the next start only
+    // if `ExecStart=` has the same program and arguments.
     let trial = service.commands("ExecStop").first { $0.contains(RestartTrial.command) }
     guard let program = trial?.first else { return .trialRemoved }
     guard service.commands("ExecStart") == [[program, "$OPTIONS"]] else {
       return .startChanged
     }
+    // Clients would wait for any command that runs between the two daemons, so allow only the
+    // packaged unit's own commands.
     let packaged = [
       [program, "--operator", SourceSync.Occasion.job.rawValue, "$OPTIONS"],
       [program, "--check-config", "$OPTIONS"],
@@ -31,8 +35,9 @@ struct RestartCheck {
     return nil
   }
 
-  /// Why the restart that is under way drains. The start waits for every unit that it is ordered
-  /// after, which includes the sockets.
+  /// Why the restart that is under way must drain, or nil if it can be quick. It also drains if a
+  /// unit in the service's `After=`, such as a socket, has a job: the start would wait for that
+  /// job.
   func drainReason(beside jobs: Jobs) -> DrainReason? {
     let awaited = jobs.unit(awaitedBy: service)
     return drainReason ?? awaited.map { .startWaits(forUnit: $0) }

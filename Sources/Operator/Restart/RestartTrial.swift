@@ -1,14 +1,15 @@
 import Configuration
 import Sys
 
-/// Tries what the next process will do, beside the running process. The trial must run with the
-/// service's user, sandbox and environment.
+/// Tests whether the next daemon would start and find a target, while the old daemon still serves.
+/// `try-restart` and the setup command use it. It must run with the service's user, sandbox and
+/// environment.
 enum RestartTrial {
   static let command = "try-restart"
-  /// Only a node that does not respond takes this long. Clients are served meanwhile.
+  /// Discovery takes this long only if a node does not respond. The old daemon serves meanwhile.
   static let discoveryTimeLimit = Duration.seconds(5)
 
-  /// The configuration, if a process would start with it.
+  /// Returns the next daemon's configuration, or throws the reason why the daemon would not start.
   static func checkStart(
     arguments: [String], environment: [String: String]
   ) throws(CommandError) -> DaemonConfiguration {
@@ -20,7 +21,8 @@ enum RestartTrial {
     guard check.errors.isEmpty else {
       throw CommandError(exitCode: .configuration, message: check.errors.joined(separator: "; "))
     }
-    // Only ExecStart= gets the sockets, so the client port looks like one to bind here.
+    // Ignore a client port that this user may not bind. systemd passes its sockets only to
+    // `ExecStart=`, so here the port wrongly looks like one that the daemon must bind itself.
     let refused = HostCheck(configuration).refusedEndpoints.first { $0.name != .public }
     if let refused { throw refused.error }
     return configuration

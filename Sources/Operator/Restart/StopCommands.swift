@@ -2,15 +2,20 @@ import Configuration
 import Handover
 import Sys
 
-/// The unit's two `ExecStop=` commands; see `RestartHandover`. Each leaves its marker, or prints why
-/// the restart drains.
+/// The two `ExecStop=` commands that decide whether a restart can be quick. `OperatorCommand` runs
+/// them, before systemd sends SIGTERM to the daemon.
+///
+/// `check-restart` examines the unit with `RestartCheck`, and `try-restart` then tests the next
+/// start with `RestartTrial`. Each command either leaves a *marker* file for the next step (see
+/// `RestartHandover`), or prints why the restart will drain.
 struct StopCommands {
   let environment: [String: String]
   let host: any Host
 
-  /// Runs as root, which alone can query systemd on a host without D-Bus.
+  /// `check-restart`: leaves the request marker if the unit allows a quick restart. It runs as
+  /// root, because only root can query systemd on a host without D-Bus.
   ///
-  /// - Returns: nil if a quick restart is still possible, or if this is a stop.
+  /// - Returns: Why the restart drains. Nil if it may still be quick, or if this is only a stop.
   @discardableResult
   func checkRestart() -> DrainReason? {
     do {
@@ -28,9 +33,11 @@ struct StopCommands {
     }
   }
 
-  /// Runs as the service, with the environment file as it is now.
+  /// `try-restart`: leaves the permit if the next daemon would start and find a target. It runs as
+  /// the service's user, with the environment file as it is now.
   ///
-  /// - Returns: nil if it has left a permit, or if the first command has left no request.
+  /// - Returns: Why the restart drains. Nil if it has left a permit, or if `check-restart` has left
+  ///   no request.
   @discardableResult
   func tryRestart(arguments: [String]) -> DrainReason? {
     guard let handover = RestartHandover(environment: environment) else { return nil }
@@ -56,7 +63,7 @@ struct StopCommands {
     return reason
   }
 
-  /// - Returns: nil if the marker is written.
+  /// Writes the marker. Returns nil on success, and otherwise the failure as a reason to drain.
   private func leave(_ marker: RestartHandover.Marker, text: String = "") -> DrainReason? {
     guard let handover = RestartHandover(environment: environment) else {
       return .markerNotWritten("the unit has no RuntimeDirectory=")

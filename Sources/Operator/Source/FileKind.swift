@@ -2,11 +2,11 @@ import Configuration
 import Discovery
 import TLS
 
-/// The kinds of file that the setup command can copy into the service's directory. A "pair" is a
-/// certificate chain and its key; `otherPair` is the second certificate's.
+/// The kinds of file that the setup command can copy into the service's directory. "Authorities"
+/// are CA files, and `otherPair` is the second certificate and its key.
 ///
-/// A sync judges the sources in the order of these cases. CAs must come before pairs, so that a new
-/// root and a chain that needs it can be installed together.
+/// A sync judges the source files in the order of these cases. CAs must come before pairs, so that
+/// a new root and a chain that needs it can be installed together.
 enum FileKind: CaseIterable {
   case vaultAuthorities, consulAuthorities, clientAuthorities, consulToken, pair, otherPair
 
@@ -22,7 +22,8 @@ enum FileKind: CaseIterable {
     }
   }
 
-  /// For each file, the name of the installed copy and the variable that records its source.
+  /// For each file, the name of the installed copy and the variable that records the path of its
+  /// source file.
   ///
   /// The variables avoid the prefix `VAULT_REDIRECTOR_`. The daemon rejects unknown variables with
   /// that prefix, so an earlier release would not start after a downgrade.
@@ -51,7 +52,8 @@ enum FileKind: CaseIterable {
 
   /// The reasons why the service could not load these files.
   ///
-  /// - Parameter files: One entry per file, or nil for a missing file, which is no error here.
+  /// - Parameter files: One entry per file, in the order of `paths(in:)`. Nil stands for a missing
+  ///   file, which is not reported.
   func loadErrors(in files: [NamedBytes?]) -> [TLSError] {
     if Self.pairs.contains(self) { return TLS.loadErrors(chain: files[0], key: files[1]) }
     guard let file = files[0] else { return [] }

@@ -15,10 +15,11 @@ struct SourceRejection: Equatable {
     case changedToken
     /// The source is a CA file whose writers fail `Host.trustsAuthorities`.
     case otherWriters
-    /// The source drops the unexpired CAs with these subjects, so the CAs it adds are not
-    /// installed.
+    /// The source file lacks the unexpired CAs with these subjects, which the installed copy has.
+    /// So the copy stays as it is, and gets none of the source file's new CAs.
     case wouldLoseAuthorities([String])
-    /// The copy has or gets all of the source's CAs, but also retains those with these subjects.
+    /// The installed copy has, or will get, every CA of the source file. But it also retains the
+    /// CAs with these subjects, which the source file has dropped.
     case leftoverAuthorities([String])
     case missingKey
     /// The certificate becomes valid at this Unix time.
@@ -36,7 +37,7 @@ struct SourceRejection: Equatable {
     self.cause = cause
   }
 
-  /// The refusal as a sentence. It must begin with the path of the source's first installed copy,
+  /// The rejection as a sentence. It must begin with the path of the source's first installed copy,
   /// because `Refusals.line(about:)` finds the published line by that path.
   var problem: String {
     let state =
@@ -53,11 +54,11 @@ extension SourceRejection.Cause {
   static let sameKeyType = unusable(
     "the service would have two pairs with one type of key, and could not start")
 
-  /// The cause for a certificate and key that `PairDecision` has turned down.
+  /// The cause for a pair that `PairDecision` does not install.
   ///
-  /// - Parameter canForce: Whether the install command would replace this source's copy. If not,
-  ///   the cause is `unusable`, whose remedy does not suggest `--force`, unless the certificate
-  ///   only has to wait.
+  /// - Parameter canForce: Whether `--force` with the install command would replace this source's
+  ///   copy. If false, the remedy must not suggest `--force`, so the cause is `unusable`. A
+  ///   certificate that is merely not valid yet gets `notValid` either way.
   init(_ decision: PairDecision, canForce: Bool) {
     let objections = Self.objections(decision.objections)
     switch decision.action {

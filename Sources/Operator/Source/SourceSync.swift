@@ -1,13 +1,20 @@
 import Configuration
 import Handover
 
-/// A sync: installs each changed source file that is acceptable, and publishes why the others are
-/// rejected. The timer's unit, the two commands of `Occasion` and some messages say "follow" for a
-/// sync.
+/// A sync: installs each changed source file that is acceptable, and lists the rejected ones in the
+/// refusals file. `OperatorCommand` runs it.
 ///
-/// systemd runs it as root at each start, reload and stop of the service, and from a timer. The
-/// service may be waiting for it, so it never waits for the lock or queues a systemd job. It sends
-/// no signal either, since the daemon watches its files.
+/// This folder has the steps of a sync. `SourceSurvey` reads the source files, and `SourceJudge`
+/// gives each a *verdict*, using the *records* of earlier content in `SourceRecords`. Here a
+/// *source* is one source file or the two of a pair, and a *copy* is its installed copy. The
+/// *service's directory* is /etc/vault-redirector.
+///
+/// systemd runs a sync as root at each start, reload and stop of the service, and from a timer. The
+/// service may be waiting for the sync, so a sync never waits for the lock or queues a systemd job.
+/// It sends no signal either, since the daemon watches its files.
+///
+/// The unit `vault-redirector-follow`, the commands `follow-source` and `follow-tick`, and some
+/// messages keep "follow", the older word for sync.
 struct SourceSync {
   /// What started the sync. The raw value is the command's name after `--operator`.
   enum Occasion: String {
@@ -30,15 +37,15 @@ struct SourceSync {
     survey = SourceSurvey(of: invocation, on: host)
   }
 
-  /// Prepares a sync for the timer. That runs in a unit of its own, without the service's arguments
-  /// and environment, so it asks systemd for them.
+  /// Prepares a sync for the timer. The timer's sync runs in a unit of its own, so it must ask
+  /// systemd for the service's arguments and environment.
   init(tickOn host: any Host) throws(CommandError) {
     guard let service = try host.unit(SystemdUnit.service) else {
       throw CommandError(exitCode: .configuration, message: "cannot read \(SystemdUnit.service)")
     }
     let invocation = try Invocation(estimatedFrom: service, on: host)
-    // The service's OpenSSL configuration may reject a certificate that the default one loads, or
-    // trust other roots.
+    // Use the service's OpenSSL variables. With them, OpenSSL may reject a certificate that it
+    // loads by default, or trust other roots.
     try host.startOpenSSL(
       with: invocation.environment.filter { name, _ in
         name.hasPrefix("OPENSSL_") || name.hasPrefix("SSL_CERT_")
@@ -51,8 +58,8 @@ struct SourceSync {
   private var installs: Bool { occasion == .job || survey.settings?.watchesCredentials != false }
 
   func run() throws(CommandError) {
-    // Plan without the lock first. Most syncs have no work, and holding the lock could make a
-    // renewal in `ExecStartPre=` skip its installation.
+    // Plan without the lock first, since most syncs have no work. An install command in
+    // `ExecStartPre=` cannot wait for the lock, and skips its certificate if the lock is taken.
     var plan = try makePlan()
     if plan.hasWork || Journal.Phase.present(on: host) != nil {
       guard let transaction = try beginTransaction(for: plan) else { return }
@@ -63,8 +70,9 @@ struct SourceSync {
     if occasion == .job { log(plan) }
   }
 
-  /// Takes the lock, and rolls back an interrupted run if that needs no systemd job. Returns nil if
-  /// another command has the lock, or if a journal remains, which is then published as a refusal.
+  /// Takes the lock, and rolls back an interrupted transaction if that needs no systemd job.
+  /// Returns nil if another command has the lock. Also returns nil if the rollback is not possible,
+  /// and then reports the left-over journal in the refusals file.
   private func beginTransaction(for plan: Plan) throws(CommandError) -> Transaction? {
     do {
       let transaction = try Transaction(leavingUnitsAloneOn: host)
@@ -100,17 +108,18 @@ struct SourceSync {
       case .accepted(let contents, let remainder) where installs:
         plan.accepted.append((source, contents.copy))
         records.recordCopy(of: contents.copy, to: source.copyPaths)
-        // A source that is still refused stays unrecorded. Otherwise an edit of the copy would make
-        // it count as unchanged, and silence the refusal.
+        // If the source stays rejected (`remainder`), do not record its content. After an edit of
+        // the copy, recorded content would count as unchanged, and the rejection would vanish.
         if remainder == nil { records.markLatest(contents.source, for: source.copyPaths) }
       case .equalsCopy(let contents):
-        // Someone may have written the same content to both files. For CAs and the token, that
-        // counts as copied, so that restoring the earlier source file is noticed as a change.
+        // Someone may have written the same new content to the source file and the copy. For CAs
+        // and the token, record it as copied, so that restoring the earlier source file counts as a
+        // change.
         if !FileKind.pairs.contains(source.kind) {
           records.recordCopy(of: contents.copy, to: source.copyPaths)
         }
-        // Unless it is recorded, this content would look new after the copy's next renewal, and
-        // could overwrite that renewal.
+        // Record the content as seen. Otherwise it would look new after the copy's next renewal,
+        // and a sync could overwrite that renewal.
         records.markLatest(contents.source, for: source.copyPaths)
       case .ignored(.covered(let content)): records.markLatest(content, for: source.copyPaths)
       case .accepted, .notRead, .ignored, .rejected: break
@@ -146,8 +155,8 @@ struct SourceSync {
   private func installation(of content: Source.Content, from source: Source) throws(CommandError)
     -> [FileChange]
   {
-    // If a drop-in runs the service as a user outside the key's group, the files need their present
-    // permissions.
+    // A drop-in may run the service as a user outside the key's group (`Layout.group`). The files
+    // must then keep their permissions, or the service could not read them.
     let keepsAccess = (try? host.unit(SystemdUnit.service)).map(host.lacksKeyGroup) ?? false
     guard FileKind.pairs.contains(source.kind) else {
       let file = try ReplacedFile(
