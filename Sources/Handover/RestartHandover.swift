@@ -4,10 +4,10 @@ package import Sys
 /// The marker files by which the unit's `ExecStop=` commands allow the daemon a quick restart. Like
 /// `Refusals`, they are in this module because both `Operator` and `Daemon` use them.
 ///
-/// 1. `check-restart`, as root, leaves `request` if the unit is restarting and can start at once.
-/// 2. The setup command leaves `verified` if it has tested the settings that it is restarting with.
-/// 3. `try-restart`, as the service, removes both markers. If there was a request, and the next
-///    daemon would start and find a target, it leaves `permit`.
+/// 1. Before the setup command restarts the service with tested settings, it leaves `verified`.
+/// 2. `check-restart`, as root, leaves `request` if the unit is restarting and can start at once.
+/// 3. `try-restart`, as the service, removes both markers. It leaves `permit` only if there was a
+///    request, and the next daemon would start and find a target.
 /// 4. The daemon takes the permit when it gets the signal to stop.
 ///
 /// Without a permit the daemon drains, so a failure at any step is safe.

@@ -77,8 +77,8 @@ struct InstallCertificate {
       throw CommandError(exitCode: check.exitCode, message: Self.remedy(for: check.exitCode))
     }
     let service = try? host.unit(SystemdUnit.service)
-    // If the service is running, refuse to install files that it might not use, or could not read.
-    // A stopped service has no clients to lose.
+    // If the service is running, refuse to install files that it might not use or could not read,
+    // unless `--force` is given. A stopped service has no clients to lose.
     let protectsService = service?.isActive == true && !request.isForced
     let hasWrapper = invocation?.hasWrapper == true
     if hasWrapper, protectsService, !host.exists(slot.chain) {

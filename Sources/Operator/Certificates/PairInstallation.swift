@@ -5,8 +5,8 @@ import Configuration
 /// incomplete or damaged pair gets numbered backups instead, and leaves the `~` files alone.
 ///
 /// The new files usually belong to root and the key's group (`Layout.group`). If the service is
-/// outside that group, each file keeps its permissions instead, unless that would let someone new
-/// read a private key.
+/// outside that group, each file keeps its permissions instead. `ReplacedFile` has the exceptions,
+/// such as permissions that would let someone new read a private key.
 struct PairInstallation {
   /// A file that should keep its permissions (see `keepsAccess`), but cannot.
   struct ChangedAccess {

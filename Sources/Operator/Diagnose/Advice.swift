@@ -97,8 +97,8 @@ struct Advice: Codable, Equatable {
 }
 
 extension Advice {
-  /// The advice on a passthrough setting. Each remedy begins with a change to Vault, because
-  /// changing only the redirector's setting would fail calls.
+  /// The advice on a passthrough setting. Each remedy changes both Vault and the redirectors, and
+  /// says which comes first, because the wrong order would fail calls.
   init(_ tradeOff: PassthroughTradeOff) {
     switch tradeOff {
     case .noProxyHeader:

@@ -62,8 +62,8 @@ struct MemberCheck {
     }
   }
 
-  /// The remedy for a node whose state is unknown. An excluded node is not probed, so its remedy is
-  /// about the exclusion rather than the network.
+  /// The remedy for a node whose state is unknown. If the node's address or Consul entry excludes
+  /// it, the node was not probed. The remedy is then about the exclusion rather than the network.
   private var unknownRemedy: String {
     switch node.exclusion {
     case .address:

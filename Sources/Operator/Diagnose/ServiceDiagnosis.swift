@@ -74,8 +74,9 @@ struct ServiceDiagnosis {
     return report.exitCode
   }
 
-  /// Reports each socket unit that is enabled but inactive, or whose port the daemon does not have.
-  /// A service that has started without its socket listens on another port, and looks healthy.
+  /// If the service is running, reports each socket unit that is enabled but inactive, or whose
+  /// port the daemon does not have. A service that has started without its socket listens on
+  /// another port, and looks healthy.
   private func socketChecks(of service: SystemdUnit) throws(CommandError) -> [CheckResult] {
     guard service.isActive else { return [] }
     let missing = try MissingPort.all(of: service, on: host)

@@ -6,8 +6,8 @@ import Sys
 /// them, before systemd sends SIGTERM to the daemon.
 ///
 /// `check-restart` examines the unit with `RestartCheck`, and `try-restart` then tests the next
-/// start with `RestartTrial`. Each command either leaves a *marker* file for the next step (see
-/// `RestartHandover`), or prints why the restart will drain.
+/// start with `RestartTrial`. Each check that passes leaves a *marker* file for the next step (see
+/// `RestartHandover`). A check that fails prints why the restart will drain.
 struct StopCommands {
   let environment: [String: String]
   let host: any Host

@@ -57,8 +57,9 @@ extension SourceRejection.Cause {
   /// The cause for a pair that `PairDecision` does not install.
   ///
   /// - Parameter canForce: Whether `--force` with the install command would replace this source's
-  ///   copy. If false, the remedy must not suggest `--force`, so the cause is `unusable`. A
-  ///   certificate that is merely not valid yet gets `notValid` either way.
+  ///   copy. If false, the remedy must not suggest `--force`, so the cause is `unusable`. An
+  ///   otherwise acceptable certificate that becomes valid within an hour gets `notValid` either
+  ///   way.
   init(_ decision: PairDecision, canForce: Bool) {
     let objections = Self.objections(decision.objections)
     switch decision.action {
