@@ -14,7 +14,8 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   // Found by `try-restart`, as the service.
   case credentials
   case nextWouldNotServe(String)
-  /// Without a drain delay, a plain stop is just as quick, so `try-restart` skips discovery.
+  /// The next settings have no drain delay. A plain stop is then just as quick, so `try-restart`
+  /// skips discovery.
   case noDrainDelay
 
   /// `check-restart` or `try-restart` could not write its marker file.

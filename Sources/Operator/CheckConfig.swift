@@ -6,7 +6,8 @@ import Glibc
 /// if no active node is found.
 package func printConfigurationCheck(_ check: ConfigurationCheck) throws(CommandError) -> ExitCode {
   var check = check
-  // The service's `ExecStartPre=` runs this check too, and must not wait for the network.
+  // Run discovery only on a terminal. The service's `ExecStartPre=` runs this check too, and must
+  // not wait for the network.
   if let configuration = check.validConfiguration, isatty(STDOUT_FILENO) == 1 {
     let table = discoverOnce(configuration, timeLimit: .seconds(3))
     if let reason = table.reason {

@@ -28,8 +28,8 @@ struct CertificateSlot: Equatable {
   ///
   /// - Parameters:
   ///   - keyType: Nil if the new certificate cannot be read, which a later check reports.
-  ///   - settings: The service's settings, or nil if they cannot be read. If they are nil or name
-  ///     no certificate, the slots are `Layout.slots`.
+  ///   - settings: The service's settings, or nil if they cannot be read. If no certificate is
+  ///     known from the settings, the setup command's fixed paths are used.
   static func choose(
     for keyType: String?, in settings: Settings?, on host: any Host
   ) throws(CommandError) -> CertificateSlot {

@@ -137,7 +137,8 @@ struct InstallCertificate {
           "warning: \(service.name) has changed on disk, and the files' access follows the unit that "
             + "systemd has loaded; \(Self.stepsAfterUnitChange)")
       }
-      // Only warn if a file is new, since a script may give the service access to it afterwards.
+      // If a file of the pair is new, an unreadable pair causes just a warning. A script may give
+      // the service access afterwards.
       let isBinding = refusesUnreadable && !installation.createsFile
       let trial = ReadTrial(
         service: service, installation: installation, isBinding: isBinding, host: host)
@@ -149,8 +150,9 @@ struct InstallCertificate {
         "\(link) was a symbolic link, and is now a file: later changes of its target no longer reach "
           + "the service")
     }
-    // Print the serial number, so that the operator notices the wrong files. After a rejected
-    // rotation, for example, the `~` files have an older certificate than the operator may expect.
+    // Print the serial number, so that the operator notices if the wrong files were given. For
+    // example, a rejected rotation does not update the `~` backups, so they have an older
+    // certificate than the operator may expect.
     if let leaf = CertificateFacts.ofLeaf(in: chain) {
       host.say("serial=\(leaf.serial), valid until \(WallClock.text(leaf.notAfter))")
     }
@@ -181,8 +183,9 @@ struct InstallCertificate {
   private func requirements(of slot: CertificateSlot, in settings: Settings?) -> PairRequirements {
     var service =
       settings?.requirements(ofPairAt: slot.chain, resolve: host.resolvedPath) ?? PairRequirements()
-    // If OpenSSL cannot use the configured TLS policy, check against the intermediate policy. A
-    // running daemon must have started with other settings, and still needs its renewal.
+    // If OpenSSL cannot use the configured TLS policy, fall back to the `intermediate` policy
+    // rather than fail. A daemon that started with earlier settings may still be running, and its
+    // certificate must not expire.
     if !service.policy.isUsable { service.policy = .intermediate }
     return service
   }

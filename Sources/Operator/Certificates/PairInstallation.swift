@@ -14,14 +14,14 @@ struct PairInstallation {
     let reason: String
   }
 
-  /// Empty if the pair is already installed and its permissions need no repair. A repeated command
-  /// thus leaves the `~` files alone.
+  /// Empty if the pair is already installed and its permissions need no repair. So repeating a
+  /// command does not overwrite the `~` backups of the previous pair.
   private(set) var changes: [FileChange] = []
   private(set) var changedAccess: [ChangedAccess] = []
   /// The paths that are symbolic links now, and will be replaced by regular files.
   private(set) var replacedLinks: [String] = []
-  /// The files that the service must read without the key's group, whether they change or not.
-  /// `ReadTrial` tests them.
+  /// The files for `ReadTrial` to test, changed or not: those that the service must open although
+  /// it is not in the key's group (`Layout.group`).
   let pathsToTry: [String]
   /// Whether a file of the pair does not exist yet.
   let createsFile: Bool
@@ -53,15 +53,16 @@ struct PairInstallation {
 
     let isInstalled = files.allSatisfy { $0.old?.bytes == $0.newBytes }
     if isInstalled {
-      // The content is in place, so rewrite the files only to give them the key's group. Skip those
-      // that keep their permissions, since the group would not help a service outside it.
+      // The pair is already installed, so rewrite a file only to repair its group and mode. Skip
+      // the files that keep their permissions: their service is not in the key's group, so the
+      // repair would not help.
       files.removeAll { $0.keepsAccess || $0.newPermissions != nil }
       if files.allSatisfy({ host.isReadableByService($0.path) }) { return }
     } else if host.canLoad(slot) {
       changes += files.compactMap { $0.backup(at: $0.path + "~") }
     } else {
-      // The installed pair is incomplete or damaged. Back up its files anyway, since one may have
-      // the only copy of an agent's key.
+      // The installed pair is incomplete or damaged. Back up its files anyway, since one may be the
+      // only copy of a key that an agent generated.
       for file in files where file.old?.bytes != file.newBytes {
         let path = try FileChange.numberedBackupPath(of: file.path, on: host)
         if let backup = file.backup(at: path) { changes.append(backup) }

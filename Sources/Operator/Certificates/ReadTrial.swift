@@ -43,8 +43,8 @@ struct ReadTrial {
     if installation.pathsToTry.isEmpty { return [] }
     let denied: [String]?
     do { denied = try deniedPaths() } catch {
-      // Only warn. Even if the unit is broken, its daemon may still be running and need the
-      // renewal.
+      // The trial could not run, which is just a warning. Even if the unit is broken, its daemon
+      // may still be running and need the renewal.
       return ["cannot try the files as the service: \(error)"] + untriedWarnings
     }
     guard let denied else { return untriedWarnings }
@@ -89,7 +89,7 @@ struct ReadTrial {
   }
 
   /// The remedy is to add the service to the key's group. Repeating the install command then gives
-  /// the files that group, and the restart gives it to the daemon.
+  /// the files that group, and the restart puts the daemon in the group.
   private var remedy: String {
     "add SupplementaryGroups=\(host.layout.group) to the unit, "
       + InstallCertificate.stepsAfterUnitChange

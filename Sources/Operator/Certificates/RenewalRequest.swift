@@ -18,8 +18,8 @@ struct RenewalRequest {
   let chain: String
   let key: String
   let isForced: Bool
-  /// Whether certbot or lego runs the command. Nobody watches a hook, and certbot never retries
-  /// one. So a hook rejects only a pair that is worse than the current pair, while a manual run
+  /// Whether certbot or lego runs the command. Such a hook rejects only a pair that is worse than
+  /// the current pair, because nobody watches a hook, and certbot never retries one. A manual run
   /// reports every fault.
   private let isHook: Bool
 

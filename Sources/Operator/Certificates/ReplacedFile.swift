@@ -12,11 +12,11 @@ struct ReplacedFile {
   let keepsAccess: Bool
   /// Nil if there is no such file yet.
   let old: ExistingFile?
-  /// The permissions of the backup and, below, of the new file. Nil stands for the default: the
-  /// key's group and mode 640.
+  /// The permissions of the backup and of the new file. In both properties, nil stands for the
+  /// default: the key's group and mode 640.
   private var backupPermissions: Permissions?
   private(set) var newPermissions: Permissions?
-  /// Why the file cannot keep its permissions, although it should.
+  /// Why the file cannot keep its permissions although `keepsAccess` is set.
   private var obstacle: String?
 
   init(_ path: String, with newBytes: [UInt8], keepsAccess: Bool, _ host: any Host)
@@ -40,26 +40,28 @@ struct ReplacedFile {
     }
   }
 
-  /// Removes the ACL and the access of "others" if the key's file had no private key before. Users
-  /// who could read a placeholder or a chain there are not meant to read a key.
+  /// If the key's file keeps its permissions but had no private key before, removes its ACL and the
+  /// access of "others". Users who could read a placeholder or a chain there are not meant to read
+  /// a key.
   mutating func protectFirstKey() {
     guard let old, let newPermissions, !containsPrivateKey(old.bytes) else { return }
     setPermissions(to: newPermissions.ownerAndGroupOnly, because: "it had no private key before")
   }
 
-  /// Gives the chain's file the permissions of `keyFile` if the new chain includes a private key. A
-  /// chain's file is often world-readable.
+  /// Gives the chain's file the permissions of `keyFile` if the new chain includes a private key.
+  /// The chain's own permissions are often world-readable, and would expose the key.
   mutating func protectKey(like keyFile: ReplacedFile) {
     guard containsPrivateKey(newBytes) else { return }
-    // The key's file may have a loose mode, and rely on its directory for protection. So in another
-    // directory, only the owner gets access.
+    // The key's file may have a loose mode, and rely on its directory for protection. So if the
+    // chain is in another directory, only its owner gets access.
     let isBeside = parentDirectory(of: path) == parentDirectory(of: keyFile.path)
     let permissions = isBeside ? keyFile.newPermissions : keyFile.newPermissions?.ownerOnly
     setPermissions(to: permissions, because: "the new chain's file has a private key")
   }
 
   /// Sets `newPermissions`, and records `reason` as the obstacle if they differ from the old ones.
-  /// Owner root with mode 600 is never kept: see `Permissions.isRootsPrivate`.
+  /// Owner root with mode 600 is replaced by the default, because such a file could be renamed to
+  /// pass for a journal. See `Permissions.isRootsPrivate`.
   private mutating func setPermissions(to permissions: Permissions?, because reason: String) {
     newPermissions = permissions?.isRootsPrivate == true ? nil : permissions
     let isKept = newPermissions != nil && newPermissions == old?.permissions

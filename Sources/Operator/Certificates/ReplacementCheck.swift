@@ -5,8 +5,8 @@ package import TLS
 /// `--check-replacement`: prints whether the configured certificates can replace the current one,
 /// at `currentPath`.
 ///
-/// The exit code is the one that the install command would give an operator. The last line says
-/// what the more lenient hook would do, and is meant for scripts.
+/// The exit code is that of the install command when run by hand. The last line is for scripts, and
+/// says what that command would do as a certbot or lego hook, which is more lenient.
 package func printReplacementCheck(
   _ tls: TLSConfiguration, currentPath: String, isClientCertificate: Bool
 ) throws(CommandError) -> ExitCode {
@@ -83,14 +83,15 @@ struct ReplacementCheck {
   private mutating func report(_ decision: PairDecision) {
     actions.append(decision.action)
     lines += decision.warnings.map { "warning: \($0)" }
-    // A hook installs a pair that will soon be valid (`wait`), so its faults are only warnings.
+    // `wait` means that the pair will soon be valid. A hook installs such a pair, so the pair's
+    // faults are only warnings.
     var isPairRejected = true
     if case .wait = decision.action { isPairRejected = false }
     let faults = decision.objections + decision.tolerated
     let isRejectedByClients = faults.contains { if case .rejected = $0 { true } else { false } }
     for fault in faults where fault != .older {
-      // Omit the unknown CA if clients reject the chain anyway. A broken chain may be the very
-      // reason why it leads to no known root.
+      // Do not report an unknown CA if clients reject the chain anyway. The CA may look unknown
+      // only because the chain is broken.
       if case .otherAuthority = fault, isRejectedByClients { continue }
       hasFault = true
       let isError = isPairRejected && decision.objections.contains(fault)

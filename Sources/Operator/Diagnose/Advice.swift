@@ -80,8 +80,8 @@ struct Advice: Codable, Equatable {
     return advice
   }
 
-  /// Advises that Vault's unit on this host should pause the redirectors before it stops. Nil if
-  /// its first `ExecStop=` already does.
+  /// Advises that Vault's unit on this host should pause the redirectors before Vault stops. Nil if
+  /// the unit's first `ExecStop=` already does.
   static func pause(in unit: SystemdUnit) -> Advice? {
     let programs = unit.commands("ExecStop").compactMap(\.first)
     let position = programs.firstIndex { $0.hasSuffix(PauseDropIn.program) }

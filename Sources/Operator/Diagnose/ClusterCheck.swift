@@ -76,7 +76,7 @@ struct ClusterCheck: DiagnosticCheck {
   }
 
   /// Why each node is or is not the target, as in the last column of `--print-target`. The remedies
-  /// quote this text, because `vault-redirector-diagnose` has no such flag.
+  /// include this text, because `vault-redirector-diagnose` does not accept `--print-target`.
   private var verdicts: String {
     let verdicts = table.rows.map { row in
       "\(row.name) is \(row.verdict.replacing("no: ", with: "not chosen: ", maxReplacements: 1))"
@@ -108,8 +108,8 @@ struct ClusterCheck: DiagnosticCheck {
     }
     if memberChecks.contains(where: \.isUnhealthy) { return "fix the members above; \(verdicts)" }
     if consulListsOnlyStandbys { return "\(Self.unlistedLeaderRemedy); \(verdicts)" }
-    // The remedy for seeds, below, does not suit a leader that is excluded for using plain http.
-    // That node's verdict has its own remedy.
+    // With seeds, advise checking the seed and `api_addr`, unless the leader is excluded for using
+    // plain http. In that case `verdicts` already has the right remedy.
     guard table.status.source == .seed, !table.faults.contains(.downgrade) else {
       return "correct what excludes the leader; \(verdicts)"
     }

@@ -51,10 +51,10 @@ protocol DiagnosticCheck {
   func run() -> [CheckResult]
 }
 
-/// The ending for a remedy that may make the operator change Vault's `api_addr`. The OIDC issuer
-/// defaults to `api_addr`, so the change could invalidate identity tokens.
+/// A caution to append to any remedy that may make the operator change Vault's `api_addr`. The OIDC
+/// issuer defaults to `api_addr`, so the change could invalidate identity tokens.
 let issuerCaution = "; before you change api_addr, set Vault's OIDC issuer, which defaults to it"
 
 /// The remedy for a node whose name resolves to loopback on this host. Debian's installer and
-/// cloud-init write such a line in /etc/hosts.
+/// cloud-init map the host's own name to loopback in /etc/hosts.
 let hostsRemedy = "give that name this host's real address in /etc/hosts, in place of 127.0.1.1"

@@ -8,8 +8,8 @@ import Sys
 /// An unknown CA is only a warning if no CA is configured. A certificate for another name is only a
 /// warning if `VAULT_TLS_SERVER_NAME` is set and clients can use the passthrough port.
 struct LocationCheck: DiagnosticCheck {
-  /// A reserved name (RFC 6761) for the `Host` header. No proxy routes it, but Vault accepts any
-  /// name.
+  /// A reserved name (RFC 6761) to send as `Host`, to detect a proxy that routes by that header. A
+  /// proxy has no route for the name, while Vault accepts any name.
   private static let foreignHost = "vault-redirector.invalid"
 
   let table: NodeTable
@@ -21,7 +21,7 @@ struct LocationCheck: DiagnosticCheck {
   /// Whether all public listeners are on loopback, so that all clients are local.
   let listensOnLoopback: Bool
 
-  /// The remedy that names the settings that determine the target's host.
+  /// A remedy: which settings to change, so that clients are sent to another host.
   private var otherTarget: String {
     let hint = nodeNameRemedy.map { ": \($0.text)" } ?? ""
     return switch table.status.source {
@@ -48,8 +48,8 @@ struct LocationCheck: DiagnosticCheck {
       let remedy = "add the name to DNS, or \(otherTarget)"
       return [.fail("location_address", "cannot resolve \(error.reason)", remedy: remedy)]
     case .success(var addresses):
-      // If the target's name resolves only to loopback here, try the address that the probes use
-      // first. Remote clients do not have this host's /etc/hosts, so they connect to that address.
+      // If the target's name resolves only to loopback here, first try the address that the probes
+      // use. Remote clients do not have this host's /etc/hosts, so they connect to that address.
       let probed = table.status.targetAddresses.first.flatMap {
         SocketAddress(numeric: $0, port: 0)
       }
@@ -135,7 +135,8 @@ struct LocationCheck: DiagnosticCheck {
       let message = "the node's certificate has only a common name, which Vault's CLI rejects"
       let remedy = "issue one with \(target.host) as a subject alternative name"
       return [connected, .fail(certificate, message, remedy: remedy)]
-    // The nodes may share one certificate on purpose, as in HashiCorp's modules for AWS.
+    // This only warns, because the nodes may share one certificate on purpose, as in HashiCorp's
+    // modules for AWS. Clients then use the passthrough port.
     case .wrongName where relays && security.serverName != nil:
       let message =
         "the node's certificate is valid for \(security.serverName ?? ""), and not for "

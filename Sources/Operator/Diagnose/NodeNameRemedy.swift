@@ -6,7 +6,8 @@ import Redirect
 struct NodeNameRemedy {
   let text =
     "if api_addr is each node's own address, use --target service, which sends clients there"
-  /// False with `VAULT_TLS_SERVER_NAME`, which probes then verify instead of the node's name.
+  /// Whether probes check the node's certificate against the node's name. If
+  /// `VAULT_TLS_SERVER_NAME` is set, they check that name instead.
   private let probesVerifyNodeName: Bool
 
   /// Returns nil unless clients are sent to the node's name in Consul.

@@ -95,8 +95,8 @@ struct ServiceDiagnosis {
   /// The remedy for a failed socket check: a restart, with a caution.
   ///
   /// If the socket's settings have changed by mistake, a restart would close the port that clients
-  /// use, so the operator must restore them first. The restart is still needed then, because
-  /// systemd closed its listening socket at the `daemon-reload`.
+  /// use. So the operator must restore the settings first. A restart is needed even then, because
+  /// systemd closed its listening socket when it loaded the changed settings.
   private func restartRemedy(for socket: SystemdUnit, of service: SystemdUnit) -> String {
     let restart =
       "systemctl stop \(service.name) && systemctl restart \(socket.name) \(service.name)"
@@ -121,8 +121,8 @@ struct ServiceDiagnosis {
     ]
   }
 
-  /// Reports a journal that an interrupted command has left. While the lock is held, the journal
-  /// belongs to a running command.
+  /// Reports a journal that an interrupted command has left. Reports nothing while a command holds
+  /// the lock, because the journal is then that command's.
   private func interruptedTransaction() -> [CheckResult] {
     guard let phase = Journal.Phase.present(on: host), !host.isLocked else { return [] }
     let message = "a set-up or renewal was interrupted, and has left \(phase.path(in: host.layout))"

@@ -15,8 +15,8 @@ struct RestartCheck {
     }
     guard listens else { return .noClientSocket }
 
-    // `try-restart` tests its own program with `$OPTIONS`. That test predicts the next start only
-    // if `ExecStart=` has the same program and arguments.
+    // `ExecStart=` must run the same program as the `try-restart` command, with just `$OPTIONS`.
+    // Otherwise `try-restart` would test something other than the next start.
     let trial = service.commands("ExecStop").first { $0.contains(RestartTrial.command) }
     guard let program = trial?.first else { return .trialRemoved }
     guard service.commands("ExecStart") == [[program, "$OPTIONS"]] else {
@@ -35,9 +35,9 @@ struct RestartCheck {
     return nil
   }
 
-  /// Why the restart that is under way must drain, or nil if it can be quick. It also drains if a
-  /// unit in the service's `After=`, such as a socket, has a job: the start would wait for that
-  /// job.
+  /// Why the restart that is under way must drain, or nil if it can be quick. This adds one reason
+  /// to `drainReason`: the start would wait for the systemd job of a unit in the service's
+  /// `After=`, such as a socket.
   func drainReason(beside jobs: Jobs) -> DrainReason? {
     let awaited = jobs.unit(awaitedBy: service)
     return drainReason ?? awaited.map { .startWaits(forUnit: $0) }

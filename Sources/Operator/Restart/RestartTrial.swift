@@ -6,7 +6,8 @@ import Sys
 /// environment.
 enum RestartTrial {
   static let command = "try-restart"
-  /// Discovery takes this long only if a node does not respond. The old daemon serves meanwhile.
+  /// How long `try-restart` looks for a target. It takes this long only if a node does not respond.
+  /// The old daemon serves meanwhile.
   static let discoveryTimeLimit = Duration.seconds(5)
 
   /// Returns the next daemon's configuration, or throws the reason why the daemon would not start.

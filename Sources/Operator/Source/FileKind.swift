@@ -45,7 +45,8 @@ enum FileKind: CaseIterable {
   static let pairs = [pair, otherPair]
   static let authorities = [vaultAuthorities, consulAuthorities, clientAuthorities]
 
-  /// The bytes to install for a source file: all of them, except the private keys in a CA file.
+  /// The bytes to install for a source file. A CA file loses any private keys, and other files are
+  /// copied whole.
   func content(from file: NamedBytes) throws(TLSError) -> [UInt8] {
     Self.authorities.contains(self) ? try authoritiesWithoutKeys(in: file) : file.bytes
   }
@@ -69,8 +70,8 @@ enum FileKind: CaseIterable {
   /// The paths of the installed copies. For a pair, the chain comes before the key.
   func paths(in layout: Layout) -> [String] { files.map { "\(layout.directory)/\($0.name)" } }
 
-  /// Whether the service's settings name this installed copy. They may not, if the operator has
-  /// edited them to name other files.
+  /// Whether the service's settings name this installed copy. False if, for example, the operator
+  /// has edited the settings to name other files.
   func isConfigured(with settings: Settings, _ environment: [String: String], _ layout: Layout)
     -> Bool
   {

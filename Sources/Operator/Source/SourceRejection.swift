@@ -15,11 +15,11 @@ struct SourceRejection: Equatable {
     case changedToken
     /// The source is a CA file whose writers fail `Host.trustsAuthorities`.
     case otherWriters
-    /// The source file lacks the unexpired CAs with these subjects, which the installed copy has.
-    /// So the copy stays as it is, and gets none of the source file's new CAs.
+    /// The source file adds CAs, but also drops unexpired CAs that the installed copy has. So the
+    /// copy stays as it is. The values are the subjects of the dropped CAs.
     case wouldLoseAuthorities([String])
-    /// The installed copy has, or will get, every CA of the source file. But it also retains the
-    /// CAs with these subjects, which the source file has dropped.
+    /// The source file has dropped unexpired CAs, which the installed copy retains. The copy has,
+    /// or will get, every CA of the source file. The values are the subjects of the dropped CAs.
     case leftoverAuthorities([String])
     case missingKey
     /// The certificate becomes valid at this Unix time.
@@ -71,7 +71,8 @@ extension SourceRejection.Cause {
     }
   }
 
-  /// Whether the source may well be correct, and the remedy is to run the setup command with it.
+  /// Whether the remedy is to run the setup command with this source. The source may be correct,
+  /// but a sync is not allowed to apply the change.
   var needsSetupCommand: Bool {
     switch self {
     case .changedToken, .otherWriters, .wouldLoseAuthorities, .leftoverAuthorities, .distrust: true

@@ -44,8 +44,8 @@ struct SourceSync {
       throw CommandError(exitCode: .configuration, message: "cannot read \(SystemdUnit.service)")
     }
     let invocation = try Invocation(estimatedFrom: service, on: host)
-    // Use the service's OpenSSL variables. With them, OpenSSL may reject a certificate that it
-    // loads by default, or trust other roots.
+    // Use the service's OpenSSL variables, to judge certificates as the service would. The
+    // variables can change which certificates OpenSSL loads, and which roots it trusts.
     try host.startOpenSSL(
       with: invocation.environment.filter { name, _ in
         name.hasPrefix("OPENSSL_") || name.hasPrefix("SSL_CERT_")
@@ -58,8 +58,9 @@ struct SourceSync {
   private var installs: Bool { occasion == .job || survey.settings?.watchesCredentials != false }
 
   func run() throws(CommandError) {
-    // Plan without the lock first, since most syncs have no work. An install command in
-    // `ExecStartPre=` cannot wait for the lock, and skips its certificate if the lock is taken.
+    // Plan without the lock first, since most syncs have no work. Taking the lock needlessly could
+    // make an install command in `ExecStartPre=` skip its certificate, because that command cannot
+    // wait.
     var plan = try makePlan()
     if plan.hasWork || Journal.Phase.present(on: host) != nil {
       guard let transaction = try beginTransaction(for: plan) else { return }
@@ -108,18 +109,19 @@ struct SourceSync {
       case .accepted(let contents, let remainder) where installs:
         plan.accepted.append((source, contents.copy))
         records.recordCopy(of: contents.copy, to: source.copyPaths)
-        // If the source stays rejected (`remainder`), do not record its content. After an edit of
-        // the copy, recorded content would count as unchanged, and the rejection would vanish.
+        // Record the source's content as seen, unless the source stays rejected (`remainder`). If
+        // it were recorded, an edit of the copy would make the source count as unchanged, and hide
+        // the rejection.
         if remainder == nil { records.markLatest(contents.source, for: source.copyPaths) }
       case .equalsCopy(let contents):
         // Someone may have written the same new content to the source file and the copy. For CAs
-        // and the token, record it as copied, so that restoring the earlier source file counts as a
-        // change.
+        // and the token, record that content as copied. Restoring the earlier source file then
+        // counts as a change.
         if !FileKind.pairs.contains(source.kind) {
           records.recordCopy(of: contents.copy, to: source.copyPaths)
         }
-        // Record the content as seen. Otherwise it would look new after the copy's next renewal,
-        // and a sync could overwrite that renewal.
+        // Record the source's content as seen. Otherwise, once an agent renews the copy, the source
+        // would look changed, and a sync could overwrite the renewal.
         records.markLatest(contents.source, for: source.copyPaths)
       case .ignored(.covered(let content)): records.markLatest(content, for: source.copyPaths)
       case .accepted, .notRead, .ignored, .rejected: break
