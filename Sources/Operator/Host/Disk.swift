@@ -2,24 +2,24 @@ import Configuration
 import Glibc
 import Sys
 
-/// The system calls behind `FileOperation`. Each `unsafe` here passes C strings and local values,
+/// Reads and changes files for `LinuxHost`. Each `unsafe` here passes C strings and local values,
 /// which the kernel uses only during the call.
 ///
-/// Every path is opened through `LinkGuard`. A change then works on the open directory, so that no
-/// link which appears meanwhile can lead it elsewhere.
+/// Paths are opened through `LinkGuard`. A change then works relative to the open directory, so a
+/// symbolic link that appears meanwhile cannot redirect it.
 struct Disk {
-  /// The largest file that the daemon reads is a CRL.
+  /// The size limit for a read. It allows for a CRL, the largest file that the daemon reads.
   private static let bytesMax = 64 << 20
   private static let directoryFlags = O_RDONLY | O_DIRECTORY | O_CLOEXEC
 
-  /// The group of the files that are for the service.
+  /// The group that gets the files with `.service` or `.keyGroupOnly` access.
   let group: gid_t
-  /// Whether each change waits for the disk, so that their order survives a power loss.
+  /// Whether each change calls fsync(2), so that changes reach the disk in order.
   var isDurable = true
 
   // MARK: Reading
 
-  /// Nil if there is no such file.
+  /// Reads a file, or the target of a symbolic link. Returns nil if it is missing.
   static func file(at path: String) throws(CommandError) -> ExistingFile? {
     if let file = try? regularFile(at: path) { return file }
     return try contents(of: path, followsLink: true).map { target in
@@ -35,8 +35,8 @@ struct Disk {
     return ExistingFile(bytes: file.copiedBytes, permissions: permissions)
   }
 
-  /// See `Host`. The mode counts too: root makes backups of files that others have written, and
-  /// those are not private.
+  /// See `Host.readCheckingOwner`. The owner alone proves nothing, because root owns some backups
+  /// of files that other users wrote. Those backups do not get mode 600.
   static func readCheckingOwner(_ path: String) throws(CommandError) -> (
     bytes: [UInt8], isTrusted: Bool
   )? {
@@ -57,7 +57,7 @@ struct Disk {
     }
   }
 
-  /// Unlike `content`, this also takes a pipe, such as bash's `<(…)`.
+  /// Reads a file or a pipe, such as bash's `<(…)`, to its end.
   static func readStream(_ path: String) throws(CommandError) -> [UInt8] {
     do throws(FileContents.Failure) {
       let file = try LinkGuard.open(path, flags: O_RDONLY | O_CLOEXEC | O_NOCTTY)
@@ -88,7 +88,7 @@ struct Disk {
     } catch {
       throw CommandError(exitCode: .osError, message: "\(redacted(path)): \(error)")
     }
-    // This fails unless the directory is empty.
+    // Remove a drop-in directory with its last file. rmdir(2) fails while other files remain.
     if case .remove = operation, parent.hasSuffix(".d") { unsafe rmdir(parent) }
   }
 
@@ -110,7 +110,8 @@ struct Disk {
     }
   }
 
-  /// `fs.protected_hardlinks` forbids a link to another user's file that the caller cannot write.
+  /// Makes a hard link, or a copy if the kernel forbids the link. `fs.protected_hardlinks` forbids
+  /// linking to another user's file that the caller cannot write.
   private func linkOrCopy(_ original: String, to name: String, in directory: Int32)
     throws(SystemError)
   {
@@ -126,7 +127,7 @@ struct Disk {
   }
 
   private func unlinkIfPresent(_ name: String, in directory: Int32) throws(SystemError) {
-    // On a read-only file system, unlink(2) fails even for a file that is missing.
+    // Check first, because on a read-only file system unlink(2) fails even for a missing file.
     var status = stat()
     if unsafe fstatat(directory, name, &status, AT_SYMLINK_NOFOLLOW) != 0 { return }
     _ = try systemCall("unlink") { unsafe unlinkat(directory, name, 0) }
@@ -162,11 +163,12 @@ struct Disk {
       status.st_mode = permissions.mode
     }
     _ = try systemCall("chown") { fchown(file, geteuid(), status.st_gid) }
-    // Until the mode changes, it masks every entry of an inherited ACL.
+    // Set the ACL before the mode. Until then, the new file's mode 600 disables any ACL entries
+    // that it has inherited from its directory.
     switch access {
     case .root, .everyone: break
     case .service:
-      // The mode cannot give the group what an inherited `g::-` denies.
+      // If the inherited ACL denies the file's group (`g::-`), chmod(2) cannot override that.
       var inherited = try ACL(of: descriptor)
       inherited?.letOwningGroupRead()
       try inherited?.apply(to: descriptor)
@@ -176,12 +178,14 @@ struct Disk {
       try permissions.acl?.apply(to: descriptor)
     }
     _ = try systemCall("chmod") { fchmod(file, status.st_mode & 0o777) }
-    // Only root can give a file away. That comes last: afterwards, chmod(2) would need CAP_FOWNER.
+    // Only root can change the owner. Do that last, because chmod(2) on another user's file would
+    // need CAP_FOWNER.
     guard geteuid() == 0 else { return }
     _ = try systemCall("chown") { fchown(file, status.st_uid, status.st_gid) }
   }
 
-  /// Creates a directory that is missing. A directory that exists keeps its mode.
+  /// Opens a directory, and creates it and its parents if necessary. An existing directory keeps
+  /// its mode.
   private func openDirectory(_ path: String) throws(CommandError) -> FileDescriptor {
     do {
       return try LinkGuard.open(path, flags: Self.directoryFlags, isForChange: true)
@@ -196,7 +200,7 @@ struct Disk {
         owning: try systemCall("open") {
           unsafe openat(parent.rawValue, name, Self.directoryFlags | O_NOFOLLOW)
         })
-      // Whatever the caller's umask is.
+      // Set the mode again, because mkdir(2) applies the caller's umask.
       _ = try systemCall("chmod") { fchmod(directory.rawValue, 0o755) }
       try synchronize(parent.rawValue)
       return directory
@@ -219,7 +223,7 @@ struct Disk {
       case .fileSystem: try file.synchronizeFileSystem()
       }
     } catch {
-      // A read-only image has nothing to write.
+      // These errors come from a read-only file system, which has nothing to flush.
       if error.code == EINVAL || error.code == EROFS { return }
       throw CommandError(exitCode: .osError, message: "\(redacted(path)): \(error)")
     }

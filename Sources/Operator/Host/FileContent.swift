@@ -1,15 +1,17 @@
 import Sys
 
-/// A file to be written.
+/// The bytes of a file to be written, and who may read it.
 struct FileContent: Equatable {
   enum Access: Equatable {
+    /// Mode 644 and mode 600, respectively.
     case everyone, root
-    /// The key's group with mode 640, and the directory's default ACL, by which some services read.
+    /// Mode 640 with `Layout.group`. The file inherits its directory's default ACL, which some
+    /// services need in order to read it.
     case service
-    /// The same without that ACL. This is for a copy of bytes that may have come through a link, and
-    /// that the ACL's users could not read there.
+    /// Like `service`, but without an ACL. This is for a backup, whose bytes may come from a link's
+    /// target that the ACL's users must not read.
     case keyGroupOnly
-    /// It inherits no ACL either.
+    /// Exactly these permissions. The directory's default ACL is not inherited.
     case exactly(Permissions)
   }
 
@@ -17,25 +19,28 @@ struct FileContent: Equatable {
   let access: Access
 }
 
-/// The bytes and the permissions come from one opening, because a renewal's user can swap the file.
+/// A file as it was read. The bytes and the permissions come from one file descriptor, because
+/// another user could replace the file between two opens.
 struct ExistingFile {
   let bytes: [UInt8]
-  /// Nil for a symbolic link. A closed directory may protect its target, whose own permissions then do
-  /// not say who may read it.
+  /// Nil for a symbolic link. The target's permissions would mislead, because a private directory
+  /// may be all that protects the target.
   let permissions: Permissions?
 }
 
-/// All that decides who may read a file in its directory.
+/// A file's owner, group, mode and ACL.
 struct Permissions: Equatable {
   let owner: UInt32
   let group: UInt32
   let mode: UInt32
   var acl: ACL?
 
-  /// Root trusts a journal with these, and a renewal's user can rename any file to the journal.
+  /// Whether the file is root's, with mode 600. `Recovery` trusts such a file as a journal. So
+  /// another user's bytes must not get these permissions: that user could rename the file to the
+  /// journal's name.
   var isRootsPrivate: Bool { owner == 0 && mode == 0o600 }
 
-  /// Without the permissions for others, and without the ACL.
+  /// These permissions without the ACL, and without any access for other users.
   var ownerAndGroupOnly: Permissions {
     let groupBits = (acl?.owningGroupPermissions ?? 0o7) << 3
     return Permissions(owner: owner, group: group, mode: mode & (0o700 | groupBits))

@@ -3,132 +3,146 @@ import Handover
 import Sys
 import TLS
 
-/// The only way in which set-up, a renewal, the diagnosis and the stop commands reach files, systemd
-/// and the network. Tests have a fake host. Three things go around it:
+/// The machine that a command runs on: its files, users, systemd and network. The setup command,
+/// the install command, a sync, the diagnosis and the stop commands work through this protocol, so
+/// that tests can give them a fake host. `LinuxHost` and its helpers in this folder are the real
+/// host.
 ///
-/// - `Disk`, `SourceReader`, `HostLock`, `TCPListeners`, `UserDatabase`, `Subprocess` and
-///   `TemporaryUnit` are parts of `LinuxHost`.
-/// - The daemon's own loaders judge the settings, and so read the files that those name:
-///   `Settings`, `DaemonConfiguration`, `HostCheck` and the TLS loader. OpenSSL reads the trusted
-///   CAs.
-/// - `--diagnose`, `--print-target` and the other checks run in a process of their own, and change
+/// - The *service's directory* is /etc/vault-redirector. An operator may let a non-root user write
+///   it, to renew certificates. Root's commands must not give that user access to anything else.
+/// - The *key's group* is `Layout.group`, through which the service reads its files.
+///
+/// Some reads bypass this protocol:
+///
+/// - The daemon's own loaders (`Settings`, `DaemonConfiguration`, `HostCheck` and the TLS loader)
+///   read the files that the settings name. OpenSSL reads the trusted CAs.
+/// - `--diagnose`, `--print-target` and the other checks run in their own process, and change
 ///   nothing.
-///
-/// The refusals and a restart's markers are written outside any `Transaction`, since they are in
-/// /run, and a boot discards them.
 protocol Host: AnyObject {
   var layout: Layout { get }
 
-  /// Nil if there is no such file.
+  /// Reads a file and its permissions. Returns nil if the file is missing.
   func file(at path: String) throws(CommandError) -> ExistingFile?
-  /// Whether only root or this process's user can have written the file: it is theirs, private, and
-  /// no link. Both results are of the same file, even if someone replaces it meanwhile.
+  /// Reads a file without following a symbolic link. Returns nil if it is missing.
+  ///
+  /// `isTrusted` means that no other user can have written the bytes: the file has mode 600, and
+  /// belongs to root or this process's user. Both results describe the same file, even if someone
+  /// replaces it meanwhile.
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
-  /// Unlike `read`, this also takes a pipe, such as bash's `<(…)`.
+  /// Reads a file or a pipe, such as bash's `<(…)`, to its end.
   func readStream(_ path: String) throws(CommandError) -> [UInt8]
-  /// Waits 2 s at most.
+  /// Reads the files of each source, and waits at most 2 s in total.
   func read(_ sources: [Source]) -> [SourceReader.Outcome]
   var refusals: Refusals { get }
-  /// Replaces `refusals` in one step.
+  /// Replaces the refusals file atomically.
   func publish(_ refusals: Refusals) throws(CommandError)
-  /// Without symbolic links; nil if there is no such file.
+  /// The path with its symbolic links resolved. Nil if the file is missing or out of this user's
+  /// reach.
   func resolvedPath(_ path: String) -> String?
-  /// The paths of all files in the directory; empty if there is no such directory.
+  /// The paths of the files in and below a directory. Empty if the directory cannot be listed.
   func files(in directory: String) -> [String]
-  /// False for a link to a directory.
+  /// Whether the path is a directory. A symbolic link to a directory does not count.
   func isDirectory(_ path: String) -> Bool
   func isLink(_ path: String) -> Bool
+  /// Estimates from the modes whether the key's group can read this path in the service's sandbox.
   func isReadableByService(_ path: String) -> Bool
-  /// The directory above this absolute path, or its target, that the unit's sandbox hides; else nil.
+  /// The directory, such as /home, in which the service's sandbox hides this absolute path or its
+  /// link target. Nil if the service can see the path.
   func hiddenDirectory(above path: String) -> String?
-  /// Returns when the change is on the disk.
+  /// Changes a file, and returns once the change is on the disk.
   func perform(_ operation: FileOperation) throws(CommandError)
-  /// Returns when what others have written is on the disk.
+  /// Flushes to the disk what other programs have written at this path.
   func flush(_ scope: FlushScope, at path: String) throws(CommandError)
 
-  /// A user or a group is a name or a number, as in a unit. Nil if the name is unknown.
+  /// These two accept a name or a number, as a unit does. They return nil for an unknown name.
   func userID(of user: String) -> UInt32?
   func groupID(of group: String) -> UInt32?
-  /// Nil for an unknown user.
+  /// The user's home directory, or nil if the user is unknown.
   func homeDirectory(ofUser user: String) -> String?
-  /// The groups that the user database gives to a process of this user, the primary group first; none
-  /// for an unknown user.
+  /// The user's groups according to the user database, with the primary group first. Empty for an
+  /// unknown user.
   ///
-  /// - Parameter primaryGroup: replaces the user's own, as `Group=` does.
+  /// - Parameter primaryGroup: Replaces the user's primary group, as `Group=` does.
   func groups(ofUser user: String, primaryGroup: UInt32?) -> [UInt32]
 
-  /// The named units that exist. Empty without systemd.
+  /// The named units that exist. Empty without systemd, or if a non-root user cannot query it.
   func units(_ names: [String]) throws(CommandError) -> [SystemdUnit]
   func systemctl(_ words: [String]) throws(CommandError)
-  /// What the service's next start would get; nil if this process cannot have systemd expand it.
+  /// The arguments and environment of the service's next start, as systemd expands them. Nil if the
+  /// service has no unit, or this process cannot run a `TemporaryUnit`.
   func expandedInvocation() throws(CommandError) -> Invocation?
-  /// Runs a command as the service, which may be running.
+  /// Runs a command with the service's user, settings and sandbox. A running service is not
+  /// disturbed.
   func runAsService(_ command: ServiceCommand) throws(CommandError) -> CommandResult
-  /// Opens files as the service, which may be running.
+  /// Tries to open files with the service's rights. A running service is not disturbed.
   ///
-  /// - Returns: for each file, 0 or an errno. Nil if this process cannot have systemd run a unit.
+  /// - Returns: For each file, 0 or an errno. Nil if this process cannot run a `TemporaryUnit`.
   func openAsService(_ paths: [String]) throws(CommandError) -> [Int32]?
   func jobs() throws(CommandError) -> Jobs
   func leave(_ marker: RestartHandover.Marker, text: String, in handover: RestartHandover)
     throws(SystemError)
-  /// - Returns: whether the marker was there.
+  /// - Returns: Whether the marker existed.
   func remove(_ marker: RestartHandover.Marker, from handover: RestartHandover) -> Bool
 
   func discover(_ configuration: DaemonConfiguration, timeLimit: Duration) -> ClusterFinding
-  /// Empty if the name does not resolve.
+  /// Resolves a host name. The result is empty if that fails.
   func addresses(of name: String) -> [SocketAddress]
-  /// The users that listen on this address's port; nil if the address is free.
+  /// The IDs of the users that listen on this address's port. Nil if the address is free.
   func listeners(on address: SocketAddress) -> Set<UInt32>?
-  /// The TCP ports on which a process listens; nil if the kernel does not show them.
+  /// The TCP ports on which a process listens. Nil if /proc does not show them.
   func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>?
-  /// Whether a socket on `::` refuses IPv4 unless it asks for both: `net.ipv6.bindv6only`.
+  /// Whether a socket on `::` accepts only IPv6 by default (`net.ipv6.bindv6only`).
   var isIPv6OnlyByDefault: Bool { get }
   func hasProgram(_ name: String) -> Bool
 
-  /// Sets these variables, which OpenSSL reads when it starts. This process must have one thread.
+  /// Sets environment variables for OpenSSL, and then initialises it. Call this while the process
+  /// has only one thread.
   func startOpenSSL(with variables: [String: String]) throws(CommandError)
 
   var isRoot: Bool { get }
   /// Whether this process is a command of the service's unit, such as its `ExecStartPre=`.
   var isInsideService: Bool { get }
-  /// Keeps other commands from changing the host, for as long as this process lasts.
+  /// Takes the lock that keeps other commands from changing the host, until this process exits.
   ///
-  /// - Returns: false if another command has the lock, and `waits` is false.
+  /// - Returns: False if another command has the lock and `waits` is false.
   func lock(waits: Bool) throws(CommandError) -> Bool
   /// Whether this command or another holds the lock.
   var isLocked: Bool { get }
-  /// From here on, only SIGKILL ends this process or its children.
+  /// Blocks SIGHUP, SIGINT, SIGQUIT and SIGTERM for this process and its later children, so that
+  /// Ctrl-C or a closed terminal cannot interrupt a change.
   func ignoreSignals()
   func sleep(seconds: UInt32)
-  /// `say` and `complain` print a line, and cannot fail: the terminal may be gone.
+  /// `say` prints a line to standard output, and `complain` to standard error. Both ignore write
+  /// errors, because the terminal may be gone.
   func say(_ line: String)
   func complain(_ line: String)
 }
 
 extension Host {
-  /// Nil if there is no such file.
+  /// The bytes of a file, or nil if it is missing.
   func read(_ path: String) throws(CommandError) -> [UInt8]? { try file(at: path)?.bytes }
 
   func text(_ path: String) throws(CommandError) -> String? {
     try read(path).map { String(decoding: $0, as: UTF8.self) }
   }
 
-  /// Also if this process may not read the file.
+  /// Whether the file exists, even if this process may not read its content.
   func exists(_ path: String) -> Bool { resolvedPath(path) != nil }
 
   func checksum(_ path: String) throws(CommandError) -> String? { try read(path)?.checksum }
 
-  /// Nil if that file has no certificate, or cannot be read.
+  /// The key type of the chain's first certificate. Nil if the file is unreadable or has no
+  /// certificate.
   func keyType(ofChainAt path: String) -> String? {
     (try? read(path)).flatMap(CertificateFacts.ofLeaf)?.keyType
   }
 
-  /// Nil if there is no such file, or it cannot be read.
+  /// A file's bytes, with its path as their name. Nil if the file is missing or unreadable.
   func namedBytes(at path: String) -> NamedBytes? {
     (try? read(path)).map { NamedBytes(name: path, bytes: $0) }
   }
 
-  /// Whether both files exist, are intact, and belong together.
+  /// Whether the slot's chain and key both exist, can be parsed, and match.
   func canLoad(_ slot: CertificateSlot) -> Bool {
     guard let chain = namedBytes(at: slot.chain), let key = namedBytes(at: slot.key) else {
       return false
@@ -138,39 +152,42 @@ extension Host {
 
   func unit(_ name: String) throws(CommandError) -> SystemdUnit? { try units([name]).first }
 
-  /// The TCP ports of a service's main process; nil without one, or if the kernel does not show them.
+  /// The TCP ports on which a service's main process listens. Nil if there is no such process, or
+  /// /proc does not show its ports.
   func listeningPorts(of service: SystemdUnit) -> Set<UInt16>? {
     guard let pid = Int32(service["MainPID"]), pid > 0 else { return nil }
     return listeningPorts(ofProcess: pid)
   }
 
-  /// What the service's next start would get, or else an estimate of it.
+  /// The arguments and environment of the service's next start. Falls back to an estimate if
+  /// systemd cannot be asked, and to an empty invocation if the estimate fails.
   func serviceInvocation() throws(CommandError) -> Invocation {
     try expandedInvocation() ?? (try? Invocation(estimatedOn: self)) ?? Invocation()
   }
 
-  /// Lets this service restart without a drain while `body` runs, although its settings have changed.
+  /// Marks the new settings as verified while `body` runs. That allows a quick restart, although
+  /// changed settings normally make the service drain.
   func withVerifiedSettings(
     of service: SystemdUnit, _ body: () throws(CommandError) -> Void
   ) throws(CommandError) {
     guard let directory = service.words("RuntimeDirectory").first else { return try body() }
     let handover = RestartHandover(
       directory: "/run/\(directory)", invocationID: service.invocationID)
-    // Without the marker, the restart only drains.
+    // A failure is harmless: without the marker, the service drains before it restarts.
     try? leave(.verified, text: "", in: handover)
     defer { _ = remove(.verified, from: handover) }
     try body()
   }
 }
 
-/// The two paths of an operation are in one directory.
+/// One change to a file. Where an operation has two paths, they must be in the same directory.
 enum FileOperation: Equatable {
-  /// Also its directory. A file that is there is removed first.
+  /// Creates a file, and its directory if necessary. An existing file is removed first.
   case create(String, FileContent)
-  /// A hard link, which takes no space, or a copy where a link is forbidden.
+  /// Makes a hard link, which needs no disk space, or a copy if the kernel forbids the link.
   case link(String, to: String)
   case rename(String, to: String)
-  /// Also the directory of drop-ins that it leaves empty. A missing file is no error.
+  /// Removes a file if it exists. A `.d` directory that becomes empty is removed too.
   case remove(String)
 
   /// The file that changes.
@@ -189,7 +206,7 @@ enum FlushScope {
   case fileSystem
 }
 
-/// What `OperatorCommand` does in a copy of the service's unit.
+/// The internal commands that `OperatorCommand` runs inside a `UnitCopy`.
 enum ServiceCommand: String {
   case tryStart = "try-start"
   case tryStartAndDiscovery = "try-start-and-discovery"

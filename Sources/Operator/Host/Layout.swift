@@ -5,10 +5,10 @@ struct Layout {
   var directory = "/etc/vault-redirector"
   var unitDirectory = "/etc/systemd/system"
   var environmentFile = "/etc/default/vault-redirector"
-  /// The group through which the service reads its files.
+  /// The key's group, through which the service reads its key and other private files.
   var group = "ssl-cert"
 
-  /// Where set-up copies the first and the second pair.
+  /// The paths of the installed copies of the first and the second pair.
   var slots: [CertificateSlot] {
     FileKind.pairs.map { $0.paths(in: self) }.map { CertificateSlot(chain: $0[0], key: $0[1]) }
   }
@@ -18,32 +18,38 @@ struct Layout {
   var consulDropIn: String { "\(unitDirectory)/\(SystemdUnit.service).d/consul.conf" }
   var passthroughUnit: String { "\(unitDirectory)/\(SystemdUnit.passthroughSocket)" }
 
-  /// Those that set-up writes for its own units.
+  /// The unit and drop-ins that the setup command may write for the service and its sockets.
   var unitFiles: [String] { [portDropIn, socketsDropIn, consulDropIn, passthroughUnit] }
-  /// An older unit here, such as the Python program's, would override the packaged unit.
+  /// The path at which a local unit, such as the Python redirector's, overrides the packaged unit.
   var localUnit: String { "\(unitDirectory)/\(SystemdUnit.service)" }
 
   func pauseDropIn(ofUnit name: String) -> String {
     "\(unitDirectory)/\(name).d/\(PauseDropIn.fileName)"
   }
 
-  /// Whether set-up can have written this unit or drop-in. A renewal's user can add any path to
-  /// set-up's record. The Debian package's `postrm` has the same list.
+  /// Whether the setup command may have written a unit or drop-in at this path.
+  ///
+  /// The command removes obsolete files that setup.sha256 lists. It checks each path first, because
+  /// a non-root user who renews certificates could add any path to that list. The Debian package's
+  /// `postrm` accepts the same paths.
   func isManagedUnitFile(_ path: String) -> Bool {
     unitFiles.contains(path) || isPauseDropIn(path)
   }
 
   func isPauseDropIn(_ path: String) -> Bool {
     let unit = String(fileName(of: parentDirectory(of: path)).dropLast(".d".count))
-    // As in systemd.unit(5).
+    // systemd.unit(5) allows these characters in a unit's name.
     let isUnitName = unit.allSatisfy {
       $0.isASCII && ($0.isLetter || $0.isNumber || #":-_.\@"#.contains($0))
     }
     return isUnitName && unit.hasSuffix(".service") && path == pauseDropIn(ofUnit: unit)
   }
 
-  /// The packages differ only in their unit, which is installed beside this program. systemd cannot
-  /// be asked: an image is built without systemd, and an older unit may hide the packaged unit.
+  /// The layout of the package that `program` belongs to. The packages differ in their environment
+  /// file and group, so this reads both from the packaged unit.
+  ///
+  /// It does not ask systemd, which does not run while an image is built, and which may have loaded
+  /// an older unit instead.
   static func installed(beside program: String) -> Layout {
     var layout = Layout()
     let path = "\(parentDirectory(of: program))/../lib/systemd/system/\(SystemdUnit.service)"

@@ -5,10 +5,11 @@ import Handover
 import Redirect
 import Sys
 
-/// The host that this process runs on.
+/// The real `Host`: the machine that this process runs on.
 final class LinuxHost: Host {
+  /// The signals that `ignoreSignals` and `deferringSignals` block.
   static let signals = [SIGHUP, SIGINT, SIGQUIT, SIGTERM]
-  /// The unit's `ProtectHome=` and `PrivateTmp=` hide these.
+  /// The directories that the unit's `ProtectHome=` and `PrivateTmp=` hide from the service.
   private static let hiddenDirectories = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"]
   /// Where systemd looks for a command without a path.
   private static let programDirectories = ["/usr/local/sbin", "/usr/local/bin", "/usr/bin", "/bin"]
@@ -17,9 +18,9 @@ final class LinuxHost: Host {
   /// The path of this program.
   let program = Sys.resolvedPath("/proc/self/exe") ?? "/usr/bin/vault-redirector"
   let isRoot = geteuid() == 0
-  /// As sd_booted(3) tells.
+  /// Whether systemd runs on this host, by the same test as sd_booted(3).
   let hasSystemd = Sys.resolvedPath("/run/systemd/system") != nil
-  /// Begins each error message.
+  /// The prefix of each error message.
   private let commandName: String
   private var isIgnoringSignals = false
   private var heldLock: HostLock?
@@ -27,7 +28,8 @@ final class LinuxHost: Host {
   init(commandName: String) {
     self.commandName = commandName
     layout = Layout.installed(beside: program)
-    // A renewal's user may write the directory, and must gain nothing from root's commands.
+    // A non-root user who renews certificates may write the service's directory. Keep root from
+    // following that user's symbolic links to files that the user cannot reach.
     if isRoot {
       LinkGuard(directory: layout.directory, groupName: layout.group, groupID: serviceGroupID)
         .install()
@@ -50,7 +52,7 @@ final class LinuxHost: Host {
     }
   }
 
-  /// The ID of the group for the service's files; nil if that group is missing.
+  /// The ID of `layout.group`, or nil if that group does not exist.
   private var serviceGroupID: gid_t? { groupID(of: layout.group) }
 
   @discardableResult
@@ -140,7 +142,8 @@ final class LinuxHost: Host {
   // MARK: systemd
 
   func run(_ words: [String]) throws(CommandError) -> Subprocess {
-    // Variables such as SYSTEMD_COLORS change what systemctl prints, and SYSTEMD_OFFLINE what it does.
+    // Drop the `SYSTEMD_*` variables. SYSTEMD_COLORS, for example, changes what systemctl prints,
+    // and SYSTEMD_OFFLINE changes what it does.
     let environment = processEnvironment().filter { !$0.key.hasPrefix("SYSTEMD_") }
     do {
       return try Subprocess(words, environment: environment, keepsSignalMask: isIgnoringSignals)
@@ -149,7 +152,7 @@ final class LinuxHost: Host {
     }
   }
 
-  /// What `systemctl` prints, if it succeeds.
+  /// Runs `systemctl` and returns its output. Throws if it fails.
   func query(_ words: [String]) throws(CommandError) -> String {
     let result = try run(["systemctl"] + words)
     if result.status == 0 { return result.output }
@@ -161,7 +164,7 @@ final class LinuxHost: Host {
   func units(_ names: [String]) throws(CommandError) -> [SystemdUnit] {
     guard hasSystemd, !names.isEmpty else { return [] }
     do { return SystemdUnit.all(shown: try query(["show", "--"] + names)) } catch {
-      // Without D-Bus, systemd responds only to root.
+      // For a non-root user a failure is normal, because without D-Bus only root can query systemd.
       if isRoot { throw error }
       return []
     }
@@ -216,7 +219,7 @@ final class LinuxHost: Host {
 
   func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>? { TCPListeners.ports(ofProcess: pid) }
 
-  /// A kernel without IPv6 lacks the file.
+  /// False on a kernel without IPv6, which lacks this file.
   var isIPv6OnlyByDefault: Bool { kernelNumbers(in: "/proc/sys/net/ipv6/bindv6only") == [1] }
 
   func hasProgram(_ name: String) -> Bool {
@@ -226,7 +229,8 @@ final class LinuxHost: Host {
   // MARK: This process
 
   var isInsideService: Bool {
-    // As in `0::/system.slice/vault-redirector.service`. A wrapper may clear INVOCATION_ID.
+    // Look for the unit in the control group, as in `0::/system.slice/vault-redirector.service`.
+    // INVOCATION_ID is unreliable, because a wrapper script may clear it.
     let groups = (try? text("/proc/self/cgroup")) ?? ""
     return groups.split { $0 == "/" || $0 == "\n" }.contains(SystemdUnit.service[...])
   }
@@ -242,8 +246,9 @@ final class LinuxHost: Host {
       }
       heldLock = consume lock
     } catch {
-      // Without the packages' tmpfiles.d entry, the file is missing until root can create it, and a
-      // user outside the group cannot open it. Neither may let a certificate expire.
+      // Go on without the lock rather than let a certificate expire. A user outside the key's group
+      // cannot open the lock file. And without the packages' tmpfiles.d entry, the file is missing
+      // until root can create it.
       if !isRoot || !exists(HostLock.path) { return true }
       throw CommandError(exitCode: .osError, message: "\(HostLock.path): \(error)")
     }
@@ -259,7 +264,8 @@ final class LinuxHost: Host {
     isIgnoringSignals = true
   }
 
-  /// A signal ends a child of `body` at once, and this process only after `body` has cleaned up.
+  /// Runs `body` with `signals` blocked, so that it can clean up before a signal ends this process.
+  /// A signal still ends its child processes at once, unless `ignoreSignals` was called.
   func deferringSignals<Result>(_ body: () throws(CommandError) -> Result) throws(CommandError)
     -> Result
   {

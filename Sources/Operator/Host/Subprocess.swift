@@ -1,21 +1,20 @@
 import Glibc
 import Sys
 
-/// Runs a program to its end, without input.
+/// Runs a program with no standard input, waits for it to exit, and keeps its output.
 ///
 /// It uses posix_spawn(3), because swift-subprocess would add 0.85 MB and two dependencies for one
 /// blocking call.
 struct Subprocess {
-  /// The exit code, or 128 and the number of the signal that ended it.
+  /// The exit code, or 128 plus the number of the signal that ended the program.
   let status: Int32
-  /// Standard output.
   let output: String
-  /// Standard error, without the last newline.
+  /// Standard error, without surrounding white space.
   let errors: String
 
   /// - Parameters:
-  ///   - words: the program, which is looked up in `PATH`, and its arguments.
-  ///   - keepsSignalMask: the signals that this process has blocked do not reach the program either.
+  ///   - words: The program, which is looked up in `PATH`, and its arguments.
+  ///   - keepsSignalMask: Whether the signals that this process blocks stay blocked in the program.
   init(_ words: [String], environment: [String: String], keepsSignalMask: Bool) throws(SystemError)
   {
     let outputPipe = try Pipe()
@@ -38,8 +37,8 @@ struct Subprocess {
     _ words: [String], _ environment: [String: String], _ output: Pipe, _ errors: Pipe,
     keepsSignalMask: Bool
   ) throws(SystemError) -> pid_t {
-    // All pointers here are to local values or to copies of strings, and are used only until
-    // posix_spawnp(3) returns. Each is released when this function does.
+    // All pointers here refer to local values or to copies of strings. They are used only until
+    // posix_spawnp(3) returns, and are released when this function returns.
     var actions = unsafe posix_spawn_file_actions_t()
     unsafe posix_spawn_file_actions_init(&actions)
     defer { unsafe posix_spawn_file_actions_destroy(&actions) }
@@ -50,7 +49,7 @@ struct Subprocess {
     var attributes = posix_spawnattr_t()
     unsafe posix_spawnattr_init(&attributes)
     defer { unsafe posix_spawnattr_destroy(&attributes) }
-    // The mask of new attributes is empty.
+    // New attributes have an empty signal mask, so this flag unblocks every signal in the program.
     if !keepsSignalMask {
       unsafe posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
     }
@@ -69,7 +68,8 @@ struct Subprocess {
     return pid
   }
 
-  /// Reads both at once: the program would block on the one that is full.
+  /// Reads both pipes together. Otherwise the program could block on one full pipe while this
+  /// process waits on the other.
   private static func readToEnd(_ pipes: [Pipe]) {
     for pipe in pipes { pipe.closeWriter() }
     var open = pipes

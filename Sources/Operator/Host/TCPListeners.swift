@@ -1,7 +1,7 @@
 import Glibc
 import Sys
 
-/// The listening TCP sockets of this network namespace, from /proc.
+/// The listening TCP sockets of a network namespace, as /proc lists them.
 struct TCPListeners {
   struct Socket {
     let port: UInt16
@@ -11,9 +11,9 @@ struct TCPListeners {
 
   private(set) var sockets: [Socket] = []
 
-  /// Nil if the tables cannot be read.
+  /// Reads the `tcp` and `tcp6` tables. Returns nil if they cannot be read.
   ///
-  /// - Parameter directory: has the tables of a process's network namespace.
+  /// - Parameter directory: The `net` directory in /proc of a process in the namespace.
   init?(in directory: String = "/proc/self/net") {
     guard let ipv4 = try? Self.listeners(inTable: "\(directory)/tcp") else { return nil }
     sockets = ipv4
@@ -25,13 +25,13 @@ struct TCPListeners {
     }
   }
 
-  /// The kernel lists the listening sockets first, so reading stops at the first other row. A busy
-  /// host has hundreds of thousands of those, and the kernel formats each row only when it is read.
+  /// Reads a table's listening sockets. The kernel lists them first, so reading stops at the first
+  /// other row. That saves formatting the rest, which can be hundreds of thousands of rows.
   private static func listeners(inTable path: String) throws(SystemError) -> [Socket] {
     // fopen(3) only reads the strings. The stream is used only here, and closed at the end.
     guard let table = unsafe fopen(path, "re") else { throw SystemError("open", code: errno) }
     defer { unsafe fclose(table) }
-    // Longer than any row. fgets(3) writes at most that many bytes, and ends them with a NUL.
+    // The buffer is longer than any row. fgets(3) stays within it, and ends the row with a NUL.
     var row = [CChar](repeating: 0, count: 512)
     var sockets: [Socket] = []
     var isHeading = true
@@ -48,9 +48,10 @@ struct TCPListeners {
     return sockets
   }
 
-  /// The ports of the listening sockets that a process has open; nil if they cannot be read.
+  /// The ports of the listening sockets that a process has open. Nil if /proc does not show them.
   static func ports(ofProcess pid: Int32) -> Set<UInt16>? {
-    // A service with a network of its own still gets its sockets from the host's.
+    // Search both network namespaces. A service may have its own, but the sockets that systemd
+    // passes to it belong to the host's.
     guard let host = TCPListeners(), let own = TCPListeners(in: "/proc/\(pid)/net"),
       let targets = descriptorTargets(of: pid)
     else { return nil }
@@ -58,6 +59,7 @@ struct TCPListeners {
     return Set(open.map(\.port))
   }
 
+  /// What a process's file descriptors refer to, such as `socket:[INODE]`. Nil if that is unknown.
   private static func descriptorTargets(of pid: Int32) -> Set<String>? {
     guard let links = try? entries(of: "/proc/\(pid)/fd", countMax: .max) else { return nil }
     var targets: Set<String> = []
@@ -71,14 +73,14 @@ struct TCPListeners {
       targets.insert(
         String(decoding: buffer[..<count].map(UInt8.init(truncatingIfNeeded:)), as: UTF8.self))
     }
-    // A process that has exited has none at all.
+    // A process without any descriptor has exited.
     return targets.isEmpty ? nil : targets
   }
 }
 
 extension TCPListeners.Socket {
-  /// Nil unless the row is like `0: 00000000:1F90 00000000:0000 0A … … … UID … INODE …`, where 0A is
-  /// LISTEN.
+  /// Parses a row such as `0: 00000000:1F90 00000000:0000 0A … … … UID … INODE …`. Returns nil
+  /// unless its state is 0A, which means LISTEN.
   fileprivate init?(listeningRow row: String) {
     let fields = row.split(separator: " ")
     guard fields.count > 9, fields[3] == "0A", let port = UInt16(fields[1].suffix(4), radix: 16),

@@ -1,7 +1,8 @@
 import Glibc
 import Sys
 
-/// The users and groups as the C library knows them, also from a directory service. See `Host`.
+/// Looks up users and groups through the C library, which also knows those of a directory service.
+/// `Host` documents the functions.
 ///
 /// getpwnam(3) and its relatives return null or static storage, which no other thread uses. Each
 /// result is copied before the next call.
@@ -28,7 +29,7 @@ enum UserDatabase {
     guard let entry = entry(of: user) else { return [] }
     var groups = [gid_t](repeating: 0, count: groupsMax)
     var count = Int32(groups.count)
-    // getgrouplist(3) writes at most `count` IDs, and then sets it to the number that the user has.
+    // getgrouplist(3) writes at most `count` IDs, and then sets `count` to the number of groups.
     unsafe getgrouplist(entry.name, primaryGroup ?? entry.group, &groups, &count)
     return Array(groups.prefix(Int(count)))
   }

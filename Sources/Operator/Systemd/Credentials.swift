@@ -1,28 +1,30 @@
 import Configuration
 import Sys
 
-/// The files that `LoadCredential=` copies for the service. `systemctl show` cannot print that
-/// setting, so they come from the unit's text.
+/// Finds the file from which systemd's `LoadCredential=` copies a credential for the service, so
+/// that the install command can replace that file. `systemctl show` cannot print the setting, so
+/// this parses the unit and its drop-ins.
 struct Credentials {
   private static let root = "/run/credentials/"
-  /// Where the service finds the copies.
+  /// The directory into which systemd copies the service's credentials.
   static let directory = root + SystemdUnit.service
 
-  /// If it is a directory, it stands for the files in and below it, each as `NAME_PATH` with `_` for
-  /// `/`.
+  /// The path in a `LoadCredential=NAME:PATH` line. If it is a directory, systemd loads each file
+  /// below it as a credential: `a/b.pem` becomes `NAME_a_b.pem`.
   private struct CredentialSource {
-    /// Unless it is absolute, it is the name of one file in systemd's credential stores.
+    /// An absolute path, or else the name of a file in systemd's credential stores.
     let path: String
     let isEncrypted: Bool
 
     var isAbsolute: Bool { path.hasPrefix("/") }
   }
 
-  /// By the credential's name.
+  /// The source of each credential, by the credential's name.
   private var sources: [String: CredentialSource] = [:]
   private let host: any Host
 
-  /// A copy of the unit has a directory of its own, which its `%d` gives.
+  /// Whether the path is in any unit's credentials directory. The service's own directory is not
+  /// enough, because in a `UnitCopy`, `%d` expands to the unit copy's directory.
   static func isCopy(_ path: String) -> Bool { path.hasPrefix(root) }
 
   init(on host: any Host) throws(CommandError) {
@@ -34,7 +36,8 @@ struct Credentials {
     }
   }
 
-  /// Both settings fill one table, in which the later line wins.
+  /// Records a `LoadCredential=` or `LoadCredentialEncrypted=` line. For each name the last line of
+  /// either kind wins, and an empty value clears all credentials.
   private mutating func apply(_ assignment: UnitFile.Assignment) {
     let isPlain = assignment.key == "LoadCredential"
     guard isPlain || assignment.key == "LoadCredentialEncrypted" else { return }
@@ -48,7 +51,8 @@ struct Credentials {
     sources[String(name)] = CredentialSource(path: path, isEncrypted: !isPlain)
   }
 
-  /// Nil if the unit does not name a plain file for that copy, or if that cannot be known.
+  /// The file from which systemd copies the credential at the path `copy`. Nil if that file is
+  /// encrypted or cannot be determined.
   func source(of copy: String) -> String? {
     let name = fileName(of: copy)
     if let source = sources[name] {
@@ -57,14 +61,17 @@ struct Credentials {
     return try? sourceInDirectory(of: name)
   }
 
-  /// A file that is missing belongs in the plain directory with the longest name.
+  /// Finds a credential's file among the sources that are directories. If none has the file,
+  /// returns the path at which to create it: in the unencrypted directory whose credential name is
+  /// the longest prefix of `name`.
   ///
-  /// - Throws: that a credential which may have this name below it cannot be examined.
+  /// - Throws: If a directory that may have the file cannot be examined.
   private func sourceInDirectory(of name: String) throws(CommandError) -> String? {
     let prefixes = sources.filter { name.hasPrefix($0.key + "_") }.sorted { $0.key < $1.key }
-    // systemd loads credentials in no defined order, so an encrypted file of this name may win.
+    // Give up if an encrypted directory has this credential. systemd loads credentials in no
+    // defined order, so the encrypted file might be the one that the service gets.
     for (prefix, source) in prefixes where source.isEncrypted {
-      // Only systemd can expand a specifier.
+      // A path with a specifier cannot be examined, because only systemd can expand it.
       if source.path.contains("%") { return nil }
       guard try isDirectory(source) else { continue }
       let rest = name.dropFirst(prefix.count + 1)
@@ -80,25 +87,27 @@ struct Credentials {
     return newFile
   }
 
-  /// systemd follows a link in the source's own path.
+  /// Whether the credential source is a directory or, since systemd follows it, a link to one.
   ///
-  /// - Throws: that a directory on the way is closed to this user.
+  /// - Throws: If this user may not search a directory in the path.
   private func isDirectory(_ source: CredentialSource) throws(CommandError) -> Bool {
     guard source.isAbsolute, try exists(source.path) else { return false }
     return host.resolvedPath(source.path).map(host.isDirectory) == true
   }
 
-  /// - Throws: that a directory on the way is closed to this user.
+  /// - Throws: If this user may not search a directory in the path.
   private func exists(_ path: String) throws(CommandError) -> Bool {
     if host.exists(path) { return true }
-    // Only an attempt to read tells a missing file from one in a closed directory.
+    // `host.exists` is also false for a file in an inaccessible directory. Reading it throws then.
     return try host.read(path) != nil
   }
 
-  /// systemd walks a directory in the order of names, enters no link, and keeps the first file of
-  /// each name. So `a/b` comes before `a_b`.
+  /// The file below `directory` that systemd would load as `name`, or nil if there is none.
   ///
-  /// - Throws: that a directory on the way is closed to this user.
+  /// Both `a/b` and `a_b` give the name `a_b`. systemd keeps the first that it finds in sorted
+  /// order, which is `a/b`. It does not enter links to directories.
+  ///
+  /// - Throws: If this user may not search a directory in the path.
   private func existingFile(named name: Substring, below directory: String) throws(CommandError)
     -> String?
   {

@@ -1,11 +1,13 @@
 import Configuration
 import Sys
 
-/// The command line and the environment of the service's next start. Set-up and a renewal take the
-/// service's settings from here, and the diagnosis runs with them: systemd expands both for a copy of
-/// the unit, so they include every drop-in and environment file.
+/// The command line and environment of the service's next start. The commands take the service's
+/// settings from here.
+///
+/// Normally systemd expands both for a `UnitCopy`, so they reflect every drop-in and environment
+/// file. Otherwise they are estimated from the unit and its environment files.
 struct Invocation: Equatable {
-  /// What the copy prints.
+  /// The JSON that the `print-invocation` command prints inside the unit copy.
   struct Printed: Codable {
     let arguments: [String]
     let environment: [String: String]
@@ -14,11 +16,12 @@ struct Invocation: Equatable {
   var arguments: [String] = []
   var environment: [String: String] = [:]
   var workingDirectory = "/"
-  /// Another program starts the daemon, and may add arguments and variables that are not seen here.
+  /// Whether another program starts the daemon. Such a wrapper may add arguments and variables that
+  /// are missing here.
   var hasWrapper = false
 
   var settings: Settings {
-    // An estimate lacks the variable, but `cred:NAME` must stay valid.
+    // A `cred:NAME` path is invalid without this variable, which an estimated environment lacks.
     let credentials = ["CREDENTIALS_DIRECTORY": Credentials.directory]
     return Settings(
       arguments: arguments, environment: environment.merging(credentials) { $1 },
@@ -27,11 +30,11 @@ struct Invocation: Equatable {
 }
 
 extension Invocation {
-  /// Where no copy of the unit can or should run: from what systemd shows of the service, if anything,
-  /// and from the environment files.
+  /// Estimates the invocation without running a unit copy, from `systemctl show` if that works, and
+  /// from the environment files.
   ///
-  /// - Throws: that an environment file cannot be read, as one with a token is for root alone. The
-  ///   file may override every setting, so no setting is known.
+  /// - Throws: If an environment file is unreadable, since that file could override any setting.
+  ///   For example, only root can read a file that contains a token.
   init(estimatedOn host: any Host) throws(CommandError) {
     try self.init(estimatedFrom: try? host.unit(SystemdUnit.service), on: host)
   }
@@ -49,14 +52,15 @@ extension Invocation {
     environment = variables
     variables["CREDENTIALS_DIRECTORY"] = Credentials.directory
     let command = service?.commands("ExecStart").last ?? [SystemdUnit.programName, "$OPTIONS"]
-    // The words before the daemon's name are a wrapper's own, such as the `-c` of a shell.
+    // Skip the words before the daemon's name. They belong to a wrapper, such as `sh -c`.
     let program = command.firstIndex { fileName(of: $0) == SystemdUnit.programName }
     hasWrapper = program != 0
     arguments = command.dropFirst((program ?? 0) + 1).flatMap { Self.expand($0, with: variables) }
     if let service { workingDirectory = host.workingDirectory(of: service) }
   }
 
-  /// As in a command line of systemd.service(5).
+  /// Expands variables as systemd.service(5) describes: `$NAME` is split into words, and `${NAME}`
+  /// is replaced within its word.
   private static func expand(_ word: String, with variables: [String: String]) -> [String] {
     if word.hasPrefix("$"), !word.hasPrefix("${") {
       return systemdWords(in: variables[String(word.dropFirst())] ?? "")

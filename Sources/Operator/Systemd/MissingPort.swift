@@ -1,11 +1,13 @@
 import Configuration
 import Handover
 
-/// A TCP port of one of the service's socket units, on which the running process does not listen.
+/// A TCP port that one of the service's socket units names, but on which the daemon does not
+/// listen.
 ///
-/// systemd does not report this. A socket whose address has changed at a `daemon-reload` stays
-/// active, and a service that starts without its socket is active too. No client could tell either:
-/// a request would count as a failure of the listener, and a connect would start a stopped service.
+/// This happens if a socket's address changes at a `daemon-reload`, or if the service starts
+/// without its socket. systemd still reports the units as active, so the daemon's ports are read
+/// from /proc. Connecting to the port is no alternative: the daemon would count a failed
+/// connection, and systemd would start a stopped service.
 struct MissingPort: Equatable, CustomStringConvertible {
   let socket: String
   let port: UInt16
@@ -13,7 +15,7 @@ struct MissingPort: Equatable, CustomStringConvertible {
   var drainReason: DrainReason { .missingPort(port, ofSocket: socket) }
   var description: String { drainReason.description }
 
-  /// Empty without a process, or if its sockets cannot be read.
+  /// The service's missing ports. Empty if it has no process, or /proc does not show its ports.
   static func all(of service: SystemdUnit, on host: any Host) throws(CommandError) -> [MissingPort]
   {
     guard let open = host.listeningPorts(of: service) else { return [] }

@@ -1,18 +1,22 @@
 import Configuration
 
-/// Units of which each starts after the next, and the last after the first.
+/// A cycle in systemd's start order: each unit is `After=` the next, and the last is `After=` the
+/// first. The diagnosis reports such a cycle.
 ///
-/// systemd notices a cycle only when all its units have a job, as at a boot, and then deletes one of
-/// those jobs. A start by hand works, and shows nothing.
+/// systemd notices a cycle only when all its units have a job, as at boot, and then deletes one of
+/// those jobs. So a manual start works, and does not reveal the cycle.
 struct OrderingCycle: Equatable, CustomStringConvertible {
   let units: [String]
 
   var description: String { (units + units.prefix(1)).joined(separator: " after ") }
 
-  /// A breadth-first search along `After=`, in which systemd also lists the other units' `Before=`
-  /// and the implicit dependencies. Nil if no path leads back to `start`.
+  /// Finds the shortest cycle through `start`, or returns nil if there is none.
   ///
-  /// - Parameter show: returns the named units that exist. It is called once for each level.
+  /// The search is breadth-first along `After=`. That is enough, because systemd includes other
+  /// units' `Before=` and the implicit dependencies in that property.
+  ///
+  /// - Parameter show: Returns the named units that exist. It is called once per level of the
+  ///   search.
   static func shortest(
     through start: SystemdUnit, show: ([String]) throws(CommandError) -> [SystemdUnit]
   ) throws(CommandError) -> OrderingCycle? {
@@ -24,7 +28,7 @@ struct OrderingCycle: Equatable, CustomStringConvertible {
         guard let path = paths[unit.name] else { continue }
         let earlier = unit.startsAfter
         if earlier.contains(start.name) { return OrderingCycle(units: path) }
-        // systemd's own order varies from one reload to the next.
+        // Sort for a stable result, because systemd's order varies from one reload to the next.
         for name in earlier.sorted() where paths[name] == nil {
           paths[name] = path + [name]
           next.append(name)

@@ -1,6 +1,6 @@
 import Sys
 
-/// The variables of an `EnvironmentFile=`, with the quoting of systemd.exec(5) undone.
+/// Parses the text of an `EnvironmentFile=`, with the quoting rules of systemd.exec(5).
 func environmentVariables(in text: String) -> [String: String] {
   var variables: [String: String] = [:]
   var rest = text.unicodeScalars[...]
@@ -17,7 +17,8 @@ func environmentVariables(in text: String) -> [String: String] {
   return variables
 }
 
-/// Quotes count only before the first unquoted character, and may span lines.
+/// Removes one value from the start of `rest`, and returns it unquoted. A quoted part may span
+/// lines. After the first unquoted character, quotes are ordinary characters.
 private func removeValue(from rest: inout Substring.UnicodeScalarView) -> String {
   var value = ""
   rest = rest.drop(while: \.isBlank)
@@ -45,8 +46,8 @@ private func removeValue(from rest: inout Substring.UnicodeScalarView) -> String
   return value + trimmed(unquoted)
 }
 
-/// As systemd splits `$OPTIONS`, and shows `Environment=`: at white space that is neither quoted nor
-/// escaped.
+/// Splits text at white space that is neither quoted nor escaped. systemd splits `$OPTIONS` this
+/// way, and `systemctl show` prints `Environment=` in this form.
 func systemdWords(in text: String) -> [String] {
   var words: [String] = []
   var word: String?

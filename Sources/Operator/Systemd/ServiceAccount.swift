@@ -1,14 +1,15 @@
 extension Host {
-  /// Whether the service's next start is neither root nor in the key's group, as with a unit that was
-  /// adapted from 0.2.0's.
+  /// Whether the service will next run as a non-root user outside `layout.group`, and so cannot
+  /// read the key through that group. A unit adapted from the Python redirector's may do so.
   func lacksKeyGroup(_ service: SystemdUnit) -> Bool {
-    // With `DynamicUser=yes`, systemd shows the name that it derives from the unit's.
+    // An empty `User` means root. With `DynamicUser=yes`, systemd shows the dynamic user's name
+    // here.
     let user = service["User"]
     if user.isEmpty || userID(of: user) == 0 { return false }
 
     let primaryGroup = service.words("Group").first.flatMap(groupID(of:))
     var serviceGroups = groups(ofUser: user, primaryGroup: primaryGroup)
-    // systemd does not ask the user database if the primary group is root's.
+    // If the primary group is root's, systemd adds no groups from the user database.
     if serviceGroups.first == 0 { serviceGroups = [0] }
     serviceGroups += service.words("SupplementaryGroups").compactMap(groupID(of:))
     if let primaryGroup { serviceGroups.append(primaryGroup) }
@@ -16,9 +17,9 @@ extension Host {
     return !serviceGroups.contains(keyGroup)
   }
 
-  /// Where the service's relative paths begin.
+  /// The directory against which the service resolves relative paths.
   func workingDirectory(of service: SystemdUnit) -> String {
-    // systemd shows `!` before a directory that may be missing, and then stays in the root.
+    // A leading `!` marks an optional directory. If that directory is missing, systemd uses `/`.
     var directory = String(service["WorkingDirectory"].trimmingPrefix("!"))
     if directory == "~" {
       directory = homeDirectory(ofUser: service.words("User").first ?? "0") ?? ""

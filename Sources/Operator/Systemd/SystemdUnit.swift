@@ -2,23 +2,31 @@ import Redirect
 import Sys
 import TLS
 
-/// A unit, as `systemctl show` describes it.
+/// A unit's properties, as `systemctl show` prints them. The commands get these from `Host.units`.
+///
+/// This folder reads systemd's state and file formats, and runs commands as the service.
+///
+/// - The *managed units* are the service and the two sockets that the setup command controls.
+/// - A *wrapper* is another program in `ExecStart=`, such as a shell, that starts the daemon.
+/// - A *unit copy* is a temporary unit that runs one command with the service's settings.
+///   `UnitCopy` writes its text, and `TemporaryUnit` runs it.
 struct SystemdUnit: Equatable {
-  /// Any other program in `ExecStart=` is a wrapper.
+  /// The daemon's file name. Any other program in `ExecStart=` counts as a wrapper.
   static let programName = "vault-redirector"
   static let service = "vault-redirector.service"
   static let socket = "vault-redirector.socket"
   static let passthroughSocket = "vault-redirector-passthrough.socket"
-  /// The units that set-up manages, in the order in which they start.
+  /// The units that the setup command manages, in the order in which they start.
   static let managed = [socket, passthroughSocket, service]
-  /// Either name may be an alias.
+  /// The names of Vault's and OpenBao's units. Either name may be an alias.
   static let vaultServices = ["vault.service", "openbao.service"]
 
-  /// A property that is a list of structures, such as `ExecStart`, has a line for each.
+  /// The values of each property. Most have one, but `ExecStart`, for example, has one per command.
   var properties: [String: [String]]
 
-  /// Reads `NAME=value` lines, with an empty line between two units. Units that do not exist are
-  /// left out. An alias is shown under the name of its unit, which is listed once.
+  /// Parses the output of `systemctl show`: `NAME=value` lines, with an empty line between units.
+  /// Units that do not exist are left out. A unit that was also requested by an alias appears once,
+  /// under its real name.
   static func all(shown text: String) -> [SystemdUnit] {
     let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
     var units: [SystemdUnit] = []
@@ -35,7 +43,7 @@ struct SystemdUnit: Equatable {
     return units
   }
 
-  /// Empty if the property is missing.
+  /// The property's first value, or an empty string if it has none.
   subscript(key: String) -> String { properties[key]?.first ?? "" }
 
   /// The items of a property that lists names or paths.
@@ -43,7 +51,8 @@ struct SystemdUnit: Equatable {
 
   /// The command lines of a property such as `ExecStart`, before variables are expanded.
   func commands(_ key: String) -> [[String]] {
-    // As in `{ path=/bin/kill ; argv[]=/bin/kill -HUP $MAINPID ; ignore_errors=no ; … }`.
+    // A value looks like
+    // `{ path=/bin/kill ; argv[]=/bin/kill -HUP $MAINPID ; ignore_errors=no ; … }`.
     (properties[key] ?? []).map { structure in
       let words = structure.split(separator: " ").drop { !$0.hasPrefix("argv[]=") }
       var command = words.prefix { $0 != ";" }.map(String.init)
@@ -53,31 +62,33 @@ struct SystemdUnit: Equatable {
   }
 
   var name: String { self["Id"] }
-  /// False for a unit that is masked, or whose file is gone.
+  /// Whether systemd has loaded the unit. False if it is masked, or its file is gone.
   var isLoaded: Bool { self["LoadState"] == "loaded" }
-  /// A unit whose file has been removed goes on until it is stopped.
+  /// Whether the unit is loaded or started. A unit keeps running after its file is removed.
   var exists: Bool { isLoaded || isStarted }
   var isActive: Bool { ["active", "reloading"].contains(self["ActiveState"]) }
-  /// Its files differ from what systemd has loaded. Other changes of units can cause this too.
+  /// Whether the unit's files differ from what systemd has loaded. A change to another unit can
+  /// also make this true.
   var needsDaemonReload: Bool { self["NeedDaemonReload"] == "yes" }
   var isEnabled: Bool { self["UnitFileState"].hasPrefix("enabled") }
 
-  /// Also while systemd tries again and again to start the unit.
+  /// Whether the unit is active or starting, which includes a restart loop.
   var isStarted: Bool { isActive || self["ActiveState"] == "activating" }
   var isStopped: Bool { ["inactive", "failed"].contains(self["ActiveState"]) }
   var hasFailed: Bool { self["ActiveState"] == "failed" }
-  /// Because of `Restart=`: during `RestartSec=`, or during the start that follows.
+  /// Whether systemd is applying `Restart=`: waiting for `RestartSec=`, or starting the unit again.
   var isRestartingAutomatically: Bool {
     let restarts = Int(self["NRestarts"]) ?? 0
     let isStartingAgain = self["ActiveState"] == "activating" && restarts > 0
     return self["SubState"].hasPrefix("auto-restart") || isStartingAgain
   }
-  /// Of a service that is stopped, or waits for `RestartSec=`.
+  /// Whether the service is stopped, or waits for `RestartSec=`.
   var hasNoProcess: Bool { isStopped || self["SubState"].hasPrefix("auto-restart") }
-  /// Changes with each start.
+  /// systemd's ID for this run of the unit. It changes with each start.
   var invocationID: String { self["InvocationID"] }
 
-  /// False for a unit without `Type=notify`, whose status text is empty.
+  /// These three read the status text that the daemon sends to systemd. They are false without
+  /// `Type=notify`, because the text is then empty.
   var reportsNoTarget: Bool { isActive && self["StatusText"].contains(Readiness.noTargetText) }
   var isDraining: Bool { isActive && self["StatusText"].hasPrefix(Readiness.drainText) }
   var rejectsFiles: Bool { isActive && self["StatusText"].contains(TLSReloadResult.rejectionText) }
@@ -85,10 +96,11 @@ struct SystemdUnit: Equatable {
   /// Whether the service runs, and has not reported that it lacks a target.
   var mayHaveTarget: Bool { isActive && !reportsNoTarget }
 
-  /// The user of a service's process; nil if it has none.
+  /// The user ID of the service's process, or nil if the service is stopped.
   var user: UInt32? { isStopped ? nil : UInt32(self["UID"]) ?? 0 }
 
-  /// Of a socket unit, from lines such as `Listen=[::]:8080 (Stream)`. The interface is left out.
+  /// A socket unit's addresses, from lines such as `Listen=[::]:8080 (Stream)`. A `%interface`
+  /// suffix is left out.
   var listenAddresses: [String] {
     (properties["Listen"] ?? []).map { String($0.prefix { $0 != " " && $0 != "%" }) }
   }
@@ -109,12 +121,12 @@ struct SystemdUnit: Equatable {
     }
   }
 
-  /// The paths of the drop-ins that other units have too, such as those in `service.d`.
+  /// The paths of the drop-ins that also apply to other units, such as those in `service.d`.
   var sharedDropIns: [String] {
     words("DropInPaths").filter { fileName(of: parentDirectory(of: $0)) != name + ".d" }
   }
 
-  /// The units in `After=`. systemd quotes a name that has a backslash, as in `"a\\x2db.mount"`.
+  /// The units in `After=`, unquoted. systemd quotes a name with a backslash: `"a\\x2db.mount"`.
   var startsAfter: [String] {
     words("After").map { $0.replacing("\"", with: "").replacing(#"\\"#, with: #"\"#) }
   }
@@ -122,7 +134,7 @@ struct SystemdUnit: Equatable {
   /// The socket units that start a service.
   var socketNames: [String] { words("TriggeredBy").filter { $0.hasSuffix(".socket") } }
 
-  /// Whether this service gets that socket at a restart, or at the next boot.
+  /// Whether systemd will pass `socket` to this service at a restart or at the next boot.
   func uses(_ socket: SystemdUnit) -> Bool {
     let dependencies = ["Requires", "Wants", "BindsTo"].flatMap(words)
     return socket.isActive || socket.isEnabled || dependencies.contains(socket.name)

@@ -1,39 +1,40 @@
 import Configuration
 import Sys
 
-/// The text of a unit that runs one command in place of the service: with the same options,
-/// environment, user, credentials, sandbox and socket addresses. The service may be running.
+/// Builds the text of a temporary unit (the "copy") that runs one command as the service would:
+/// with the same options, environment, user, credentials, sandbox and socket addresses. The copy
+/// can run while the service does. `TemporaryUnit` runs it.
 struct UnitCopy {
   /// The quotes and the prefixes that a command's first word can have; see systemd.service(5).
   private static let marks = "\"'@:+!|-"
-  /// All that makes up an `Invocation`.
+  /// The unit settings that determine the service's environment.
   private static let invocationKeys = [
     "Environment", "EnvironmentFile", "PassEnvironment", "UnsetEnvironment",
   ]
 
-  /// The drop-in of every copy, also of a socket. A failed copy must not reboot the host, whatever the
-  /// unit or a drop-in for all units says.
+  /// Drop-in lines for the copy and its sockets. They keep a failed copy from rebooting the host,
+  /// whatever the service's unit or a drop-in for all units says.
   ///
-  /// A drop-in for all services or sockets can still start its `OnFailure=` or `OnSuccess=` unit
-  /// for a copy.
+  /// They do not disable an `OnFailure=` or `OnSuccess=` in a drop-in for all services or sockets.
   static let withoutActions = [
     "[Unit]", "FailureAction=none", "SuccessAction=none", "StartLimitAction=none",
     "JobTimeoutAction=none",
   ]
 
-  /// Without `.service`.
+  /// The copy's name, without `.service`.
   let name: String
   let service: SystemdUnit
   /// The service's unit and its drop-ins.
   let original: UnitFile
-  /// Those of the drop-ins that systemd applies to the copy too, such as the ones for all services.
+  /// The service's drop-ins that systemd also applies to the copy, such as those for all services.
   var inherited = UnitFile("")
-  /// The file that has the `ExecStart=` in effect.
+  /// The unit file or drop-in that has the effective `ExecStart=`, for error messages.
   var startFile = SystemdUnit.service
 
   var unitName: String { name + ".service" }
 
-  /// The program with its prefixes, and the arguments; nil if a wrapper starts the daemon.
+  /// The parts of the service's `ExecStart=`. `program` keeps its quotes and prefixes, and `path`
+  /// omits them. Nil if a wrapper starts the daemon.
   private var start: (program: Substring, path: String, arguments: Substring)? {
     guard let line = original.values(of: "ExecStart").last else { return nil }
     let program = line.prefix { !$0.isWhitespace }
@@ -44,36 +45,43 @@ struct UnitCopy {
 
   var hasWrapper: Bool { start == nil }
 
-  /// A likely cause if the copy fails: the Python program has the same name as this one.
+  /// A hint for a failed copy if `ExecStart=` has an absolute path other than `own`, or else nil.
+  /// That path may be the Python redirector, which has the same file name.
   func otherProgram(than own: String) -> String? {
     guard let path = start?.path, path.hasPrefix("/"), path != own else { return nil }
     return "\(startFile): ExecStart= runs \(path), and not \(own); if that is another program, "
       + startRemedy
   }
 
-  /// A drop-in has two such lines, of which the first resets the unit's.
+  /// Tells the operator how to correct `ExecStart=`. For a drop-in it says "lines", because an
+  /// empty `ExecStart=` must precede the new command there.
   private var startRemedy: String {
     let edit =
       startFile.hasSuffix(".conf") ? "remove the ExecStart= lines from" : "correct the line in"
     return "\(edit) that file, and run `systemctl daemon-reload`"
   }
 
-  /// Only `[Service]`, and without `Sockets=`: dependencies would start or stop other units.
+  /// The service's settings that the copy takes over. `[Unit]` and `Sockets=` are left out, because
+  /// their dependencies would start or stop other units.
   private var settings: [UnitFile.Assignment] {
-    // A oneshot unit cannot have `ExitType=cgroup`.
+    // `ExitType=` is left out because the copy is a oneshot unit, which cannot have `cgroup`.
     let leftOut = ["Sockets", "ExecStart", "ExitType", "NFTSet"]
     return original.assignments.filter { !leftOut.contains($0.key) }
       + firewallEntries.map { .init(key: "NFTSet", value: $0) }
   }
 
-  /// The entries of `NFTSet=`, by which the copy passes the same firewall as the service.
+  /// The copy's `NFTSet=` entries, which let it through the same firewall rules as the service.
   ///
-  /// When a unit ends, systemd removes its user and group from their sets, even if another unit still
-  /// runs with them. While the service runs, they are in those sets without the copy's entries.
+  /// While the service has a process, the copy gets only the `cgroup:` entries. The service has
+  /// already put their shared user and group in the nftables sets. And systemd would remove both
+  /// from the sets when a copy with `user:` or `group:` entries ends, although the service still
+  /// runs.
   ///
-  /// Two cases remain. If the service starts while a copy has the `user:` and `group:` entries, the
-  /// copy's end takes the service out of those sets until its next restart. If `User=` has changed
-  /// since the service's start, a copy cannot pass the firewall until the service restarts.
+  /// Two cases remain unsolved, each until the service's next restart:
+  ///
+  /// - If the service starts while a copy has those entries, the copy's end removes the service
+  ///   from the sets.
+  /// - If `User=` has changed since the service started, the firewall blocks the copy.
   private var firewallEntries: [String] {
     let lines = original.values(of: "NFTSet")
     let reset = lines.lastIndex(of: "") ?? lines.startIndex
@@ -85,8 +93,9 @@ struct UnitCopy {
     return kept.map(String.init)
   }
 
-  /// What is left out of the copy's text comes back with an inherited drop-in. Only then is it reset,
-  /// because an older systemd logs a key that it does not know.
+  /// Drop-in lines that override `ExitType=` and `NFTSet=`. `settings` filters both, but an
+  /// inherited drop-in would bring them back. Each is overridden only if it is inherited, because
+  /// an older systemd logs a warning for an unknown key.
   private var inheritedResets: [String] {
     var lines: [String] = []
     if !inherited.values(of: "ExitType").isEmpty { lines.append("ExitType=main") }
@@ -96,8 +105,10 @@ struct UnitCopy {
     return lines.map(UnitFile.expandingServiceName)
   }
 
-  /// - Throws: that a wrapper starts the daemon. The wrapper might ignore the command, and start a
-  ///   server.
+  /// The text of a copy that runs `command` with the service's own program and arguments.
+  ///
+  /// - Throws: If a wrapper starts the daemon. The wrapper might ignore the command, and start a
+  ///   second daemon.
   func text(running command: ServiceCommand) throws(CommandError) -> String {
     guard let start else {
       let byHand = command == .diagnose ? "add --diagnose to its command by hand, or " : ""
@@ -110,26 +121,29 @@ struct UnitCopy {
     return Self.text(settings, "\(start.program) --operator \(command.rawValue)\(start.arguments)")
   }
 
-  /// Without the sandbox, so that it also works where the service cannot start. The copy runs this
-  /// program, since the unit may name an older program.
+  /// The text of a copy that prints the service's arguments and environment. It has no sandbox, so
+  /// it works even if the service cannot start. It runs `program`, since the unit may name an older
+  /// one.
   func textPrintingInvocation(with program: String) -> String {
     var kept = original.assignments.filter { Self.invocationKeys.contains($0.key) }
-    // The copy loads no credentials, but a credential's path must stay recognizable.
+    // This copy loads no credentials. Set the variable anyway, so that paths built from it can be
+    // recognised as credentials.
     kept.append(.init(key: "Environment", value: "CREDENTIALS_DIRECTORY=\(Credentials.directory)"))
     let command = ServiceCommand.printInvocation.rawValue
     return Self.text(kept, "\"\(program)\" --operator \(command)\(start?.arguments ?? " $OPTIONS")")
   }
 
-  /// The copy runs this program, also in place of a wrapper.
+  /// The text of a copy that tries to open `paths`. It runs `program`, even if the service has a
+  /// wrapper.
   func textOpening(_ paths: [String], with program: String) -> String {
     let prefixes = original.values(of: "ExecStart").last?.prefix(while: Self.marks.contains) ?? ""
-    // With `+` or `!`, a command runs as root despite `User=`.
+    // Keep the prefixes `+` and `!`, with which the service runs as root despite `User=`.
     let privileges = prefixes.filter { $0 == "+" || $0 == "!" }
     let words = [privileges + program, "--operator", ServiceCommand.openFiles.rawValue] + paths
     return Self.text(settings, words.map(UnitFile.quoted).joined(separator: " "))
   }
 
-  /// The drop-in that runs the command once, and keeps its output in this directory.
+  /// The drop-in that makes the copy run its command once, and write its output to `directory`.
   func oneShot(outputIn directory: String) -> [String] {
     Self.withoutActions + [
       "[Service]", "Type=oneshot", "RemainAfterExit=yes", "Restart=no", "RestartForceExitStatus=",
@@ -139,14 +153,15 @@ struct UnitCopy {
     ] + inheritedResets
   }
 
-  /// The rest of that drop-in, for a copy with the sandbox.
+  /// More lines for the `oneShot` drop-in, for a copy that shares the service's directories.
   var sharingDirectories: [String] {
-    // Units share a dynamic user of the same name. Another user would take over the directories.
+    // Name the service's user, so that the copy shares it even if it is dynamic. Otherwise systemd
+    // would give the directories to the copy's own user.
     var lines = ["User=\(service["User"])", "Group=\(service["Group"])"]
-    // The service's runtime directory must outlast this unit.
+    // Keep systemd from removing the service's runtime directory when the copy ends.
     lines.append("RuntimeDirectoryPreserve=yes")
-    // With a dynamic user, systemd moves a preserved directory. So the copy must not preserve a
-    // directory unless the service does.
+    // With a dynamic user, systemd moves a preserved directory to /run/private. So if the service
+    // does not preserve its directory, the copy only gets write access to it.
     if service["RuntimeDirectoryPreserve"] == "no" {
       lines.append("RuntimeDirectory=")
       lines += service.words("RuntimeDirectory").map { "ReadWritePaths=-/run/\($0)" }
@@ -154,23 +169,26 @@ struct UnitCopy {
     return lines
   }
 
-  /// The rest of that drop-in, for a copy that needs the service's rights, and none of its files.
+  /// More lines for the `oneShot` drop-in, for a copy that needs the service's user and groups, but
+  /// not its directories or credentials.
   var onlyRights: [String] {
-    // The unit on the disk may have changed, but a restart uses what systemd has loaded.
+    // Use the account that systemd has loaded, as a restart would. The unit file may differ.
     var lines = ["User", "Group"].map { "\($0)=\(service[$0])" }
     lines.append("DynamicUser=\(service["DynamicUser"] == "yes")")
     lines += ["SupplementaryGroups=", "SupplementaryGroups=\(service["SupplementaryGroups"])"]
-    // For another user, systemd would move or chown these, although the service is using them.
+    // Drop these directories. If the copy's user differs from the running service's, systemd would
+    // move them or change their owner.
     lines += ["Runtime", "State", "Cache", "Logs", "Configuration"].map { "\($0)Directory=" }
-    // Either may be missing before the first start.
+    // The working directory and the credentials' files may be missing before the first start.
     lines += ["WorkingDirectory=", "LoadCredential="]
-    // A profile allows paths, and not those of staged files.
+    // An AppArmor profile allows files by path, so it would deny the staged files (`FILE.new~`).
     lines.append("AppArmorProfile=")
     return lines
   }
 
-  /// A network namespace of its own lets the copy of a socket bind the same addresses, and keeps
-  /// clients away. A Unix socket becomes an abstract socket, which the namespace isolates too.
+  /// The text of a copy of a socket unit. A private network namespace lets it bind the same
+  /// addresses, and keeps clients away. A Unix socket becomes an abstract socket, which the
+  /// namespace also isolates.
   func copy(of socket: SystemdUnit) -> [String] {
     var lines = ["[Socket]", "Service=\(unitName)", "PrivateNetwork=yes", "FreeBind=yes"]
     lines += ["BindIPv6Only", "FileDescriptorName"].map { "\($0)=\(socket[$0])" }

@@ -1,7 +1,7 @@
 import Sys
 
-/// The assignments in the `[Service]` section of a unit's text; see systemd.syntax(7). They are
-/// read from the text, since `systemctl show` does not give back their quotes and prefixes.
+/// The assignments in the `[Service]` section of a unit's text; see systemd.syntax(7). The text is
+/// parsed because `systemctl show` drops quotes and command prefixes.
 struct UnitFile {
   struct Assignment {
     let key: String
@@ -32,11 +32,13 @@ struct UnitFile {
     }
   }
 
-  /// An empty value resets a list.
+  /// Every value assigned to `key`, in order. This includes empty values, which reset a list in
+  /// systemd.
   func values(of key: String) -> [String] { assignments.filter { $0.key == key }.map(\.value) }
 
-  /// One word of a command line, in which systemd expands nothing. A renewal's user can choose the
-  /// name of a directory, and must not add a word or a line to a unit with it.
+  /// Quotes `word` for a unit's command line, so that systemd neither splits nor expands it. A
+  /// non-root user who renews certificates can choose a directory's name, and could otherwise
+  /// inject arguments or lines into the unit.
   static func quoted(_ word: String) -> String {
     let escaped = word.utf8.map { byte in
       switch Unicode.Scalar(byte) {
@@ -49,7 +51,8 @@ struct UnitFile {
     return "\"" + escaped.joined() + "\""
   }
 
-  /// Expands the specifiers that give the service's name, and leaves the others.
+  /// Replaces `%n`, `%N` and `%p` with the service's name, which a unit copy would otherwise expand
+  /// to its own name. Other specifiers stay.
   static func expandingServiceName(in text: String) -> String {
     var result = ""
     var scalars = text.unicodeScalars[...]
@@ -69,8 +72,8 @@ struct UnitFile {
 }
 
 extension Host {
-  /// The paths of a unit's drop-ins, in the order in which they apply, which is that of their
-  /// names. Until a `daemon-reload`, systemd does not even know that there is a new drop-in.
+  /// The paths of a unit's drop-ins, sorted by file name, as systemd applies them. This also
+  /// searches /etc, because systemd does not list a new drop-in until a `daemon-reload`.
   func dropIns(of unit: SystemdUnit) -> [String] {
     let names = Set([unit.name] + unit.words("Names"))
     let present = names.flatMap { files(in: "\(layout.unitDirectory)/\($0).d") }

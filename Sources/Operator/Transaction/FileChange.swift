@@ -3,16 +3,17 @@ import Configuration
 /// One file that a transaction writes or removes.
 struct FileChange: Equatable {
   let path: String
-  /// Nil removes the file.
+  /// The new content, or nil to remove the file.
   let content: FileContent?
-  /// For the operator, such as `copy ca.pem to /etc/vault-redirector/ca.pem`.
+  /// The change as it is printed, such as `copy ca.pem to /etc/vault-redirector/ca.pem`.
   let action: String
-  /// For `--dry-run`: the text, with secrets masked.
+  /// The file's text as `--dry-run` prints it, with secrets masked.
   var shownText = ""
 
   var stagedPath: String { Journal.File.stagedPath(of: path) }
 
-  /// By default, a file that only the service's group can read.
+  /// A change that writes `bytes` to `path`, by default as a private file that the service can
+  /// read.
   static func copy(
     _ bytes: [UInt8], to path: String, access: FileContent.Access = .service, _ action: String
   ) -> FileChange {
@@ -23,11 +24,13 @@ struct FileChange: Equatable {
     FileChange(path: path, content: nil, action: "remove \(path)")
   }
 
-  /// Keeps a file as `FILE~`, which systemd ignores. An earlier backup moves to `FILE~.~1~`, and so
-  /// on, as with `cp --backup=numbered`.
+  /// The changes that back a file up as `FILE~`, a name that systemd ignores. An earlier backup
+  /// moves to `FILE~.~1~` and so on, as with `cp --backup=numbered`. Empty if the file is missing
+  /// or already backed up.
   static func backups(of path: String, on host: any Host) throws(CommandError) -> [FileChange] {
-    // With the access of the file that was read, and for root alone if that was a link's target.
-    // Another user's bytes must never get root's mode 600: that user could rename them to the journal.
+    // A backup gets the original's permissions, or root:root and mode 640 if the original is a
+    // link. Mode 600 would be unsafe there: another user could rename the backup to the journal's
+    // name, and `Recovery` would trust it.
     func keep(_ file: ExistingFile, of original: String, as backup: String) -> FileChange {
       let permissions = file.permissions ?? Permissions(owner: 0, group: 0, mode: 0o640)
       return .copy(
@@ -46,7 +49,7 @@ struct FileChange: Equatable {
     return changes
   }
 
-  /// The first such path that is free.
+  /// The first unused path of the form `FILE~.~N~`.
   static func numberedBackupPath(of path: String, on host: any Host) throws(CommandError) -> String
   {
     var number = 1

@@ -1,14 +1,17 @@
 import Configuration
 import Sys
 
-/// Writes to the disk what the new settings need, and other programs have written. Otherwise a power
-/// loss soon after the commit could leave a service that cannot start, and no journal to undo.
+/// Flushes the files that the new settings need but that other programs wrote. Otherwise a power
+/// loss soon after the commit could leave a service that cannot start, and no journal for a
+/// rollback.
 ///
-/// A failure is only a warning: the service runs, and the kernel writes everything soon anyway.
+/// A failed flush is only a warning, because the service runs and the kernel soon writes the files
+/// anyway.
 struct Flush {
   let host: any Host
 
-  /// Also the targets of links, and every directory on the way to either, since each may be new.
+  /// Flushes the files, their link targets, and every directory above either, since each may be
+  /// new.
   func files(_ paths: [String]) {
     var flushed: Set<String> = []
     for start in paths + paths.compactMap(host.resolvedPath) {
@@ -20,8 +23,8 @@ struct Flush {
     }
   }
 
-  /// systemctl does not flush the links that enable a unit. This flushes their whole file system,
-  /// which may have Vault's data too, so it is only for a run that has changed such links.
+  /// Flushes the links that enable units, which systemctl does not do. Call this only if such links
+  /// have changed: it flushes their whole file system, which may also hold Vault's data.
   func unitLinks() { flush(.fileSystem, at: host.layout.unitDirectory) }
 
   private func flush(_ scope: FlushScope, at path: String) {

@@ -2,25 +2,29 @@ import Configuration
 import FoundationEssentials
 import Sys
 
-/// What a transaction needs to undo itself, also in a later process.
+/// The record from which a transaction is rolled back, by the same process or a later one.
 ///
 /// This is a stored format: JSON, in `/etc/vault-redirector/transaction.PHASE`.
 ///
 /// - `version`: 1.
-/// - `files`: each with `path`, and the SHA-256 `old` and `new`, absent where there is no file.
+/// - `files`: each has a `path`, and the SHA-256 of its `old` and `new` content. A checksum is
+///   absent if the file does not exist in that state.
 /// - `service`: the units that were `enabled` and `started`, the invocation ID of the `process`,
-///   and whether the change `reopensSockets` or `replacesUnit`. It is absent for a renewal.
+///   and whether the change `reopensSockets` or `replacesUnit`. It is absent if the transaction
+///   changes only files.
 struct Journal: Codable, Equatable {
-  /// The journal's file is named for its phase, so that one rename(2) changes the phase.
+  /// How far the transaction has got. The phase is part of the journal's file name, so one
+  /// rename(2) changes it atomically.
   enum Phase: String {
-    /// Only the staged files exist, or the transaction has ended. Removing them is all that is left.
+    /// The transaction has not yet replaced a file, or it has ended. A recovery only needs to
+    /// remove the temporary files.
     case staged
-    /// The host may be anywhere between the old and the new state.
+    /// The host may be anywhere between the old and the new state. A recovery must roll back.
     case applying
 
     func path(in layout: Layout) -> String { "\(layout.directory)/transaction.\(rawValue)" }
 
-    /// Nil if the host has no journal.
+    /// The phase of the host's journal, or nil if there is no journal.
     static func present(on host: any Host) -> Phase? {
       [.applying, .staged].first { host.exists($0.path(in: host.layout)) }
     }
@@ -28,11 +32,13 @@ struct Journal: Codable, Equatable {
 
   struct File: Codable, Equatable {
     let path: String
-    /// The SHA-256 before and after the transaction; nil where the file does not exist.
+    /// The file's SHA-256 before and after the transaction. Nil means that the file does not exist
+    /// then.
     let old: String?
     let new: String?
 
-    /// systemd ignores the staged and the saved file, like every name that ends with a tilde.
+    /// The new content is staged as `FILE.new~`, and the old content is saved as `FILE.old~`.
+    /// systemd ignores names that end with a tilde.
     static func stagedPath(of path: String) -> String { path + ".new~" }
     var stagedPath: String { Self.stagedPath(of: path) }
     var savedPath: String { path + ".old~" }
@@ -40,20 +46,20 @@ struct Journal: Codable, Equatable {
 
   private(set) var version = 1
   let files: [File]
-  /// The way back; nil if the transaction leaves systemd alone.
+  /// The transition back to the units' old state. Nil if the transaction leaves systemd alone.
   let service: ServiceTransition?
 
-  /// Whether it names no unit, and only files that are directly in this directory.
+  /// Whether a rollback would touch no unit, and only files that are directly in `directory`.
   func isConfined(to directory: String) -> Bool {
     service == nil
       && files.allSatisfy { file in
         let isName = !["", ".", ".."].contains(fileName(of: file.path))
-        // The kernel reads a path only up to a NUL.
+        // Reject a NUL: the kernel would end the path there, and use another path than was checked.
         return isName && !file.path.utf8.contains(0) && parentDirectory(of: file.path) == directory
       }
   }
 
-  /// Nil if the file is damaged, or a later release's.
+  /// Returns nil if the journal is damaged, or has another version of the format.
   static func decode(_ bytes: [UInt8]) -> Journal? {
     let journal = try? JSONDecoder().decode(Journal.self, from: Data(bytes))
     return journal?.version == 1 ? journal : nil

@@ -1,19 +1,22 @@
 import Configuration
 
-/// Undoes what a command has left that was killed, or lost power. The caller holds the host's lock.
+/// Rolls back a transaction that a kill or a power loss interrupted, or whose rollback failed. Each
+/// `Transaction` runs this first, once it holds the host's lock.
 struct Recovery {
-  /// Runs this at boot, before the sockets and the service start.
-  /// They are ordered after this unit, so it can only queue systemd's jobs, and not wait for them.
+  /// The unit that runs a recovery at boot. The sockets and the service start after it, so it can
+  /// queue systemd jobs, but must not wait for them.
   static let unit = "vault-redirector-recover.service"
 
   let host: any Host
-  /// False if the units wait for this process.
+  /// Whether to wait for systemd's jobs. False if the units may themselves be waiting for this
+  /// process.
   let waitsForUnits: Bool
 
-  /// - Returns: whether a transaction has been rolled back.
+  /// - Returns: Whether a transaction was rolled back.
   func run() throws(CommandError) -> Bool {
     let hasRolledBack = try clearJournal()
-    // Now, because the caller's own journal will have the same path.
+    // Remove the old journal's line from the refusals file now. Later, the caller's own journal
+    // will have the same path, and would be mistaken for the old one.
     host.endRefusalOfJournal()
     return hasRolledBack
   }
@@ -24,28 +27,31 @@ struct Recovery {
       return true
     }
     if host.exists(Journal.Phase.staged.path(in: host.layout)) {
-      // If this journal is incomplete, nothing else has been written. The live files are whole anyway.
+      // In this phase the service's files are consistent, so an unreadable journal is just removed.
+      // If its write was cut short, no other file has been staged yet.
       let journal = (try? journal(.staged)) ?? Journal(files: [], service: nil)
       try Rollback(of: journal, on: host).cleanUp()
     }
     return false
   }
 
-  /// Whether the rollback needs systemd. A journal that is only staged needs no rollback.
+  /// Whether there is a transaction to roll back that has changed units as well as files.
   func involvesUnits() throws(CommandError) -> Bool { try journal(.applying)?.service != nil }
 
   private func rollBack(_ rollback: Rollback) throws(CommandError) {
     host.ignoreSignals()
     host.say("an earlier run was interrupted: rolling back, which can take as long as a drain")
     try rollback.restoreFiles()
-    // The old settings may not start either. That failure must not block better settings.
+    // Only warn if the service fails to start with the old settings. An error would keep the
+    // operator from applying settings that work.
     do { try rollback.restoreService(waits: waitsForUnits) } catch {
       host.complain("warning: \(error)")
     }
     try rollback.finish()
   }
 
-  /// Nil if there is none.
+  /// Reads the journal of this phase, or returns nil if there is none. Throws if it is unreadable,
+  /// damaged or unsafe.
   private func journal(_ phase: Journal.Phase) throws(CommandError) -> Journal? {
     let path = phase.path(in: host.layout)
     let file: (bytes: [UInt8], isTrusted: Bool)?
@@ -62,7 +68,8 @@ struct Recovery {
         message: "\(path) is damaged, or from a later release; run that release's set-up, or "
           + "remove the file and add --force")
     }
-    // A renewal's user may write in the directory, and must not have root change anything else.
+    // A non-root user who renews certificates can write a journal too. Such a journal must not make
+    // root change anything outside the service's directory.
     guard file.isTrusted || journal.isConfined(to: host.layout.directory) else {
       throw CommandError(
         exitCode: .configuration,

@@ -1,6 +1,7 @@
 import Configuration
 
-/// The steps that undo a journal, in their order. Any of them may have been done before.
+/// Undoes the transaction that a journal records. Call `restoreFiles`, `restoreService` and
+/// `finish`, in that order. Each step is safe to repeat after an interruption.
 struct Rollback {
   private let journal: Journal
   private let host: any Host
@@ -26,29 +27,35 @@ struct Rollback {
       if isSaved { try host.perform(.rename(file.savedPath, to: file.path)) }
       if file.old == nil { try host.perform(.remove(file.path)) }
     } else if present != file.old, isSaved {
-      // Someone has written the file since. Neither that edit nor the old content may be lost.
+      // Someone else has changed the file meanwhile. Keep that edit, and back the old content up.
       let backup = try FileChange.numberedBackupPath(of: file.path, on: host)
       host.say("\(file.path) has changed since, and stays; its earlier content is in \(backup)")
       try host.perform(.rename(file.savedPath, to: backup))
     }
   }
 
-  /// - Parameter waits: false if the units wait for this process, so that jobs can only be queued.
+  /// Returns the units to their old state.
+  ///
+  /// - Parameter waits: False to only queue the jobs, because the units may be waiting for this
+  ///   process.
   func restoreService(waits: Bool) throws(CommandError) {
     guard let old = journal.service else { return }
     let units = try host.units(SystemdUnit.managed)
-    // An image may be built without systemd.
+    // There are no units without systemd, as when an image is built.
     if units.isEmpty { return }
     if waits {
       try host.runCommands(old.commandsAfterFiles(units))
       return try run(old.commandsToRun(units), toReach: old.target)
     }
-    // After the reload, systemd would refuse to stop a unit whose file is gone.
+    // Stop units before the `daemon-reload`. After it, systemd refuses to stop a unit whose file is
+    // gone.
     let jobs = old.commandsToQueue(units)
     try host.runCommands(jobs.stop + old.commandsAfterFiles(units) + jobs.start)
   }
 
-  /// A service that had no process, as in a restart loop, may be unable to start with any settings.
+  /// Runs the stop and start commands. If the service was started but not active, as in a restart
+  /// loop, it may be unable to start at all. It is then started separately, and a failure is only a
+  /// warning.
   private func run(_ commands: [[String]], toReach old: ServiceState) throws(CommandError) {
     let service = SystemdUnit.service
     guard old.process == nil, old.started.contains(service), let start = commands.last else {
@@ -59,6 +66,7 @@ struct Rollback {
     do { try host.runCommands([[start[0], service]]) } catch { host.complain("warning: \(error)") }
   }
 
+  /// Marks the transaction as ended, and cleans up.
   func finish() throws(CommandError) {
     if try host.read(path(.applying)) != nil {
       try host.perform(.rename(path(.applying), to: path(.staged)))
@@ -66,7 +74,7 @@ struct Rollback {
     try cleanUp()
   }
 
-  /// Also the last step after a commit.
+  /// Removes the staged files, the saved files and the journal. A commit ends with this too.
   func cleanUp() throws(CommandError) {
     for file in journal.files {
       try host.perform(.remove(file.stagedPath))

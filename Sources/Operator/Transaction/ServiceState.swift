@@ -1,12 +1,14 @@
-/// Which of the managed units are enabled and started. Its properties are JSON keys of the journal.
+/// Which of the units in `SystemdUnit.managed` are enabled and started. The property names are JSON
+/// keys in the journal.
 struct ServiceState: Codable, Equatable {
   var enabled: [String]
-  /// In the order in which they start.
+  /// The started units, in the order in which they start.
   var started: [String]
-  /// The process that may keep running, by its invocation ID; nil if the service has to restart.
+  /// The invocation ID of the service's process, which may keep running in this state. Nil if
+  /// reaching this state needs a new process.
   var process: String?
 
-  /// The state that these units are in.
+  /// The current state of `units`.
   init(of units: [SystemdUnit]) {
     func names(_ isIncluded: (SystemdUnit) -> Bool) -> [String] {
       SystemdUnit.managed.filter { name in units.contains { $0.name == name && isIncluded($0) } }

@@ -1,25 +1,26 @@
-/// How to reach a state of the managed units from any other. A transaction reaches the new state, and
-/// a rollback the old state, by the same steps.
+/// Works out the `systemctl` commands that bring the managed units from any state to `target`. A
+/// transaction uses it to reach the new state, and a rollback to reach the old state.
 struct ServiceTransition: Equatable {
   var target: ServiceState
-  /// The sockets stop and start, because only then does a change of their files take effect.
+  /// Whether to stop and start the sockets. A change to their unit files takes effect only then.
   var reopensSockets = false
-  /// Another file becomes the service's unit, so the links that enable it are made anew.
+  /// Whether another file becomes the service's unit. The links that enable the units are then
+  /// recreated.
   var replacesUnit = false
 
-  /// Before the files change: `systemctl disable` needs the unit's file.
+  /// The commands to run before the files change. `systemctl disable` needs the unit's file.
   func commandsBeforeFiles(_ units: [SystemdUnit]) -> [[String]] {
     Self.command("disable", ServiceState(of: units).enabled.filter { !target.enabled.contains($0) })
   }
 
-  /// After the files have changed. None of these disturbs the running service.
+  /// The commands to run after the files have changed. They do not disturb the running service.
   func commandsAfterFiles(_ units: [SystemdUnit]) -> [[String]] {
     let present = ServiceState(of: units).enabled
     let missing = target.enabled.filter { replacesUnit || !present.contains($0) }
     return [["daemon-reload"]] + Self.command(replacesUnit ? "reenable" : "enable", missing)
   }
 
-  /// Whether one of those commands enables or disables a unit.
+  /// Whether the transition enables or disables a unit.
   func changesLinks(_ units: [SystemdUnit]) -> Bool {
     (commandsBeforeFiles(units) + commandsAfterFiles(units)).contains { $0 != ["daemon-reload"] }
   }
@@ -30,20 +31,22 @@ struct ServiceTransition: Equatable {
     let present = ServiceState(of: units)
     let hasSameSockets =
       present.started.filter { $0 != service } == target.started.filter { $0 != service }
-    // The sockets stay open, and clients wait there.
+    // If the sockets need no change, at most the service restarts. Clients wait on the open
+    // sockets.
     if hasSameSockets, !reopensSockets, target.started.contains(service) {
       return target.process != nil && target.process == present.process
         ? [] : [["restart", service]]
     }
-    // A running service takes no new socket.
+    // Otherwise stop every unit first, because a running service cannot receive a new socket.
     let running = units.filter { !$0.isStopped }.map(\.name)
     return Self.command("stop", SystemdUnit.managed.reversed().filter(running.contains))
       + Self.command("start", target.started)
   }
 
-  /// The stops and starts as jobs that nobody waits for. A new job replaces the unit's earlier job,
-  /// so no unit is in both lists. At boot, the units that are enabled start, as they would without
-  /// a transaction.
+  /// Like `commandsToRun`, but the commands only queue their jobs. No unit is in both lists,
+  /// because its start job would replace its stop job.
+  ///
+  /// If every unit is stopped, as at boot, this starts the enabled units, as a normal boot would.
   func commandsToQueue(_ units: [SystemdUnit]) -> (stop: [[String]], start: [[String]]) {
     let isBoot = units.allSatisfy(\.isStopped)
     let wanted = isBoot ? target.enabled : target.started
@@ -64,7 +67,7 @@ struct ServiceTransition: Equatable {
   }
 }
 
-/// The journal has the state and both flags in one object.
+/// The journal stores the fields of `target` and both flags in one flat JSON object.
 extension ServiceTransition: Codable {
   private enum CodingKeys: CodingKey {
     case reopensSockets, replacesUnit

@@ -1,8 +1,10 @@
 import Configuration
 import Sys
 
-/// The only code that changes the host. A transaction ends with all of its changes in effect, or
-/// with none.
+/// Changes the service's files and units, so that either all of the changes take effect or none
+/// does. The setup command, the install command and a sync make their lasting changes through this
+/// type. Files in /run, such as the refusals file and the restart markers, are written without it,
+/// because a boot discards them.
 ///
 /// ```
 /// stage    write the journal, each new file as FILE.new~, and a link to each old one as FILE.old~
@@ -10,16 +12,17 @@ import Sys
 /// commit   or roll back: rename the old files into place, and return the units to their old state
 /// ```
 ///
-/// A rollback only renames, so it works on a full disk. If the process dies, the next command or the
-/// next boot finds the journal and does that rollback.
+/// A `Rollback` restores files by renaming them, so it works on a full disk. If the process dies,
+/// `Recovery` finds the `Journal` in the next command or at the next boot, and rolls back.
 final class Transaction {
-  /// What set-up does with systemd.
+  /// The systemd part of a transaction, which only the setup command has.
   struct ServiceChange {
     let wanted: ServiceTransition
-    /// Runs when systemd has the new files, and the old process still serves.
+    /// Tests the new settings after the `daemon-reload`, while the old process still serves. An
+    /// error rolls the transaction back.
     let check: () throws(CommandError) -> Void
-    /// Make a process that stays read its files again. They run before the commit, so that the
-    /// repetition of an interrupted run has them too.
+    /// The `systemctl` commands that make the daemon reread its files if it is not restarted. They
+    /// run before the commit, so an interruption cannot leave the files committed but unread.
     var reloadCommands: [[String]] = []
     /// The longest that the running process takes to drain and stop.
     let stopSeconds: Int
@@ -33,27 +36,27 @@ final class Transaction {
 
   private let host: any Host
   private(set) var outcome = Outcome.untouched
-  /// Whether an interrupted transaction has been rolled back.
+  /// Whether the initialiser rolled back an earlier, interrupted transaction.
   private(set) var hasRepaired = false
 
-  /// Waits for the lock, and repairs what an earlier command has left.
+  /// Waits for the host's lock, and rolls back any interrupted transaction.
   init(on host: any Host) throws(CommandError) {
     self.host = host
     _ = try host.lock(waits: true)
     hasRepaired = try Recovery(host: host, waitsForUnits: true).run()
   }
 
-  /// For a command that the service's start waits for. Such a command can wait neither for a set-up
-  /// nor for systemd. Nil if another command has the lock.
+  /// Like `init(on:)`, but waits neither for the lock nor for systemd's jobs. A command that the
+  /// service's start waits for needs this to avoid a deadlock. Returns nil if another command has
+  /// the lock.
   init?(withoutWaitingOn host: any Host) throws(CommandError) {
     guard try host.lock(waits: false) else { return nil }
     self.host = host
     hasRepaired = try Recovery(host: host, waitsForUnits: false).run()
   }
 
-  /// For a command that must queue no job. Nil if another command has the lock.
-  ///
-  /// - Throws: also that an interrupted set-up has left units to roll back.
+  /// Like `init(withoutWaitingOn:)`, but for a sync, which must not even queue a systemd job. So
+  /// this also throws if an interrupted transaction needs its units rolled back.
   init?(leavingUnitsAloneOn host: any Host) throws(CommandError) {
     guard try host.lock(waits: false) else { return nil }
     let recovery = Recovery(host: host, waitsForUnits: false)
@@ -68,9 +71,13 @@ final class Transaction {
 
   private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }
 
+  /// Stages, applies and commits the changes. If a step fails, this rolls back and throws its
+  /// error.
+  ///
   /// - Parameters:
-  ///   - filesInPlace: the other files that the new settings need.
-  ///   - checkStaged: runs when the new files are staged, if any, and no live file has been touched.
+  ///   - filesInPlace: Other files that the new settings need. They are flushed before the commit.
+  ///   - checkStaged: Runs after the new files are staged, and before any file is replaced. It runs
+  ///     even if there are no changes.
   func run(
     _ changes: [FileChange], service: ServiceChange? = nil, filesInPlace: [String] = [],
     checkStaged: () throws(CommandError) -> Void = {}
@@ -86,7 +93,7 @@ final class Transaction {
       try saveOldFiles(journal)
       try host.perform(.rename(path(.staged), to: path(.applying)))
     } catch {
-      // Nothing live has changed, so the service is left alone.
+      // No file has been replaced yet, so remove the temporary files and leave the service alone.
       try? rollback.finish()
       throw error
     }
@@ -159,7 +166,7 @@ final class Transaction {
   /// Says how long the commands that stop and start the service may take.
   private func announce(_ commands: [[String]], isRunning: Bool, stopSeconds: Int) {
     if commands.isEmpty { return }
-    // Queried anew, because the new files may have added an `After=`.
+    // Query the unit again, because the new files may have added an `After=`.
     let service = try? host.unit(SystemdUnit.service)
     let awaited = service.flatMap { try? host.jobs().unit(awaitedBy: $0) }
     if isRunning {
