@@ -223,7 +223,7 @@ struct Disk {
       case .fileSystem: try file.synchronizeFileSystem()
       }
     } catch {
-      // These errors come from a read-only file system, which has nothing to flush.
+      // Ignore the errors that a read-only image returns, since it has nothing to flush.
       if error.code == EINVAL || error.code == EROFS { return }
       throw CommandError(exitCode: .osError, message: "\(redacted(path)): \(error)")
     }

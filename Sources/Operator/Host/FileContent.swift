@@ -28,7 +28,7 @@ struct ExistingFile {
   let permissions: Permissions?
 }
 
-/// A file's owner, group, mode and ACL.
+/// A file's owner, group, mode and ACL. With its directories, these decide who may read the file.
 struct Permissions: Equatable {
   let owner: UInt32
   let group: UInt32

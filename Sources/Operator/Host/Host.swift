@@ -39,15 +39,16 @@ protocol Host: AnyObject {
   /// The path with its symbolic links resolved. Nil if the file is missing or out of this user's
   /// reach.
   func resolvedPath(_ path: String) -> String?
-  /// The paths of the files in and below a directory. Empty if the directory cannot be listed.
+  /// The paths of the files in and below a directory. Empty if the directory cannot be listed, or
+  /// has more than 4,096 entries in all.
   func files(in directory: String) -> [String]
   /// Whether the path is a directory. A symbolic link to a directory does not count.
   func isDirectory(_ path: String) -> Bool
   func isLink(_ path: String) -> Bool
   /// Estimates from the modes whether the key's group can read this path in the service's sandbox.
   func isReadableByService(_ path: String) -> Bool
-  /// The directory, such as /home, in which the service's sandbox hides this absolute path or its
-  /// link target. Nil if the service can see the path.
+  /// The directory, such as /home, that contains this absolute path or its link target, and that
+  /// the packaged unit's sandbox hides. Nil if there is none.
   func hiddenDirectory(above path: String) -> String?
   /// Changes a file, and returns once the change is on the disk.
   func perform(_ operation: FileOperation) throws(CommandError)
@@ -104,7 +105,8 @@ protocol Host: AnyObject {
   var isInsideService: Bool { get }
   /// Takes the lock that keeps other commands from changing the host, until this process exits.
   ///
-  /// - Returns: False if another command has the lock and `waits` is false.
+  /// - Returns: False if another command has the lock and `waits` is false. The result can also be
+  ///   true without the lock, if the lock file is missing or a non-root user cannot open it.
   func lock(waits: Bool) throws(CommandError) -> Bool
   /// Whether this command or another holds the lock.
   var isLocked: Bool { get }
@@ -159,8 +161,8 @@ extension Host {
     return listeningPorts(ofProcess: pid)
   }
 
-  /// The arguments and environment of the service's next start. Falls back to an estimate if
-  /// systemd cannot be asked, and to an empty invocation if the estimate fails.
+  /// The arguments and environment of the service's next start. If `expandedInvocation` returns
+  /// nil, they are estimated. If the estimate fails too, the result is empty.
   func serviceInvocation() throws(CommandError) -> Invocation {
     try expandedInvocation() ?? (try? Invocation(estimatedOn: self)) ?? Invocation()
   }

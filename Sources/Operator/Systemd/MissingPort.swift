@@ -6,8 +6,8 @@ import Handover
 ///
 /// This happens if a socket's address changes at a `daemon-reload`, or if the service starts
 /// without its socket. systemd still reports the units as active, so the daemon's ports are read
-/// from /proc. Connecting to the port is no alternative: the daemon would count a failed
-/// connection, and systemd would start a stopped service.
+/// from /proc. Testing the port as a client would have side effects: a request would count as a
+/// failure of the listener, and even a bare connection would start a stopped service.
 struct MissingPort: Equatable, CustomStringConvertible {
   let socket: String
   let port: UInt16

@@ -35,7 +35,8 @@ struct Recovery {
     return false
   }
 
-  /// Whether there is a transaction to roll back that has changed units as well as files.
+  /// Whether an interrupted transaction needs a rollback that runs `systemctl`. A journal in the
+  /// `staged` phase needs no rollback.
   func involvesUnits() throws(CommandError) -> Bool { try journal(.applying)?.service != nil }
 
   private func rollBack(_ rollback: Rollback) throws(CommandError) {
