@@ -8,7 +8,7 @@ import Sys
 /// Paths are opened through `LinkGuard`. A change then works relative to the open directory, so a
 /// symbolic link that appears meanwhile cannot redirect it.
 struct Disk {
-  /// The size limit for a read. It allows for a CRL, the largest file that the daemon reads.
+  /// The size limit for a read. The largest file that the daemon reads, a CRL, must fit.
   private static let bytesMax = 64 << 20
   private static let directoryFlags = O_RDONLY | O_DIRECTORY | O_CLOEXEC
 
@@ -35,8 +35,8 @@ struct Disk {
     return ExistingFile(bytes: file.copiedBytes, permissions: permissions)
   }
 
-  /// See `Host.readCheckingOwner`. The owner alone proves nothing, because root owns some backups
-  /// of files that other users wrote. Those backups do not get mode 600.
+  /// See `Host.readCheckingOwner`. This checks the mode as well as the owner, because a backup that
+  /// root owns may contain another user's bytes. Such a backup does not get mode 600.
   static func readCheckingOwner(_ path: String) throws(CommandError) -> (
     bytes: [UInt8], isTrusted: Bool
   )? {
@@ -163,12 +163,12 @@ struct Disk {
       status.st_mode = permissions.mode
     }
     _ = try systemCall("chown") { fchown(file, geteuid(), status.st_gid) }
-    // Set the ACL before the mode. Until then, the new file's mode 600 disables any ACL entries
-    // that it has inherited from its directory.
+    // Set the ACL before the mode. The file was created with mode 600, which disables the ACL
+    // entries inherited from its directory. The final mode could enable them.
     switch access {
     case .root, .everyone: break
     case .service:
-      // If the inherited ACL denies the file's group (`g::-`), chmod(2) cannot override that.
+      // Let the file's group read in the ACL too. chmod(2) cannot override an inherited `g::-`.
       var inherited = try ACL(of: descriptor)
       inherited?.letOwningGroupRead()
       try inherited?.apply(to: descriptor)

@@ -3,13 +3,13 @@ import Sys
 /// The bytes of a file to be written, and who may read it.
 struct FileContent: Equatable {
   enum Access: Equatable {
-    /// Mode 644 and mode 600, respectively.
+    /// `everyone` is mode 644, and `root` is mode 600.
     case everyone, root
     /// Mode 640 with `Layout.group`. The file inherits its directory's default ACL, which some
     /// services need in order to read it.
     case service
-    /// Like `service`, but without an ACL. This is for a backup, whose bytes may come from a link's
-    /// target that the ACL's users must not read.
+    /// Like `service`, but without an ACL. This is for backups. The backup of a symbolic link has
+    /// the target's bytes, which the users in the directory's ACL may have no right to read.
     case keyGroupOnly
     /// Exactly these permissions. The directory's default ACL is not inherited.
     case exactly(Permissions)
@@ -23,8 +23,8 @@ struct FileContent: Equatable {
 /// another user could replace the file between two opens.
 struct ExistingFile {
   let bytes: [UInt8]
-  /// Nil for a symbolic link. The target's permissions would mislead, because a private directory
-  /// may be all that protects the target.
+  /// Nil if the path is a symbolic link. The target's permissions are unsafe to give to a copy,
+  /// because a private directory may be all that protects the target.
   let permissions: Permissions?
 }
 
@@ -35,9 +35,9 @@ struct Permissions: Equatable {
   let mode: UInt32
   var acl: ACL?
 
-  /// Whether the file is root's, with mode 600. `Recovery` trusts such a file as a journal. So
-  /// another user's bytes must not get these permissions: that user could rename the file to the
-  /// journal's name.
+  /// Whether the file is root's, with mode 600. Another user's bytes must not be written with these
+  /// permissions. That user could rename the file to the journal's name, and `Recovery` would trust
+  /// it as root's own journal.
   var isRootsPrivate: Bool { owner == 0 && mode == 0o600 }
 
   /// These permissions without the ACL, and without any access for other users.

@@ -25,8 +25,8 @@ protocol Host: AnyObject {
   func file(at path: String) throws(CommandError) -> ExistingFile?
   /// Reads a file without following a symbolic link. Returns nil if it is missing.
   ///
-  /// `isTrusted` means that no other user can have written the bytes: the file has mode 600, and
-  /// belongs to root or this process's user. Both results describe the same file, even if someone
+  /// `isTrusted` is true if the file has mode 600 and belongs to root or this process's user, so
+  /// that nobody else can have written it. Both results describe the same file, even if someone
   /// replaces it meanwhile.
   func readCheckingOwner(_ path: String) throws(CommandError) -> (bytes: [UInt8], isTrusted: Bool)?
   /// Reads a file or a pipe, such as bash's `<(…)`, to its end.
@@ -45,7 +45,8 @@ protocol Host: AnyObject {
   /// Whether the path is a directory. A symbolic link to a directory does not count.
   func isDirectory(_ path: String) -> Bool
   func isLink(_ path: String) -> Bool
-  /// Estimates from the modes whether the key's group can read this path in the service's sandbox.
+  /// Estimates from the file modes whether the service can read this path through `layout.group`.
+  /// False if the service's sandbox hides the path.
   func isReadableByService(_ path: String) -> Bool
   /// The directory, such as /home, that contains this absolute path or its link target, and that
   /// the packaged unit's sandbox hides. Nil if there is none.
@@ -55,7 +56,8 @@ protocol Host: AnyObject {
   /// Flushes to the disk what other programs have written at this path.
   func flush(_ scope: FlushScope, at path: String) throws(CommandError)
 
-  /// These two accept a name or a number, as a unit does. They return nil for an unknown name.
+  /// `userID` and `groupID` accept a name or a number, as a unit does. They return nil for an
+  /// unknown name.
   func userID(of user: String) -> UInt32?
   func groupID(of group: String) -> UInt32?
   /// The user's home directory, or nil if the user is unknown.
@@ -167,8 +169,9 @@ extension Host {
     try expandedInvocation() ?? (try? Invocation(estimatedOn: self)) ?? Invocation()
   }
 
-  /// Marks the new settings as verified while `body` runs. That allows a quick restart, although
-  /// changed settings normally make the service drain.
+  /// While `body` runs, leaves a marker which says that the setup command has verified the new
+  /// settings. The marker allows a quick restart. Without it, changed settings make the service
+  /// drain.
   func withVerifiedSettings(
     of service: SystemdUnit, _ body: () throws(CommandError) -> Void
   ) throws(CommandError) {
@@ -208,7 +211,7 @@ enum FlushScope {
   case fileSystem
 }
 
-/// The internal commands that `OperatorCommand` runs inside a `UnitCopy`.
+/// The internal commands that `OperatorCommand` runs in a temporary copy of the service's unit.
 enum ServiceCommand: String {
   case tryStart = "try-start"
   case tryStartAndDiscovery = "try-start-and-discovery"

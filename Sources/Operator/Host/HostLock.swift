@@ -5,7 +5,7 @@ import Sys
 /// through tmpfiles.d(5).
 ///
 /// flock(2) needs only read access. So the install command can take the lock where /run is
-/// read-only, or as a non-root member of the key's group. Any member of that group can therefore
+/// read-only, or as a non-root member of `Layout.group`. Any member of that group can therefore
 /// delay a command by holding the lock. Other users cannot open the file.
 struct HostLock: ~Copyable {
   static let path = "/run/vault-redirector.lock"
@@ -15,8 +15,8 @@ struct HostLock: ~Copyable {
 
   /// Opens the lock file without locking it.
   ///
-  /// - Parameter group: The group to give the file, which is created if it is missing. With nil, a
-  ///   missing file is an error.
+  /// - Parameter group: The group that the lock file gets. A missing file is created, unless this
+  ///   is nil.
   init(creatingFor group: gid_t?) throws(SystemError) {
     let flags = O_RDONLY | O_CLOEXEC | (group == nil ? 0 : O_CREAT)
     // open(2) only reads the string.

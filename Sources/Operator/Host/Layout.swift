@@ -29,9 +29,9 @@ struct Layout {
 
   /// Whether the setup command may have written a unit or drop-in at this path.
   ///
-  /// The command removes obsolete files that setup.sha256 lists. It checks each path first, because
-  /// a non-root user who renews certificates could add any path to that list. The Debian package's
-  /// `postrm` accepts the same paths.
+  /// The setup command removes obsolete files that setup.sha256 lists. A non-root user who renews
+  /// certificates could add any path to that list, so a path must pass this check first. The Debian
+  /// package's `postrm` accepts the same paths.
   func isManagedUnitFile(_ path: String) -> Bool {
     unitFiles.contains(path) || isPauseDropIn(path)
   }
@@ -48,8 +48,8 @@ struct Layout {
   /// The layout of the package that `program` belongs to. The packages differ in their environment
   /// file and group, so this reads both from the packaged unit.
   ///
-  /// It does not ask systemd, which does not run while an image is built, and which may have loaded
-  /// an older unit instead.
+  /// This reads the unit's file instead of asking systemd. systemd does not run while an image is
+  /// built, and may have loaded an older unit that overrides the packaged unit.
   static func installed(beside program: String) -> Layout {
     var layout = Layout()
     let path = "\(parentDirectory(of: program))/../lib/systemd/system/\(SystemdUnit.service)"

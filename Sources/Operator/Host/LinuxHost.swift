@@ -28,8 +28,8 @@ final class LinuxHost: Host {
   init(commandName: String) {
     self.commandName = commandName
     layout = Layout.installed(beside: program)
-    // A non-root user who renews certificates may write the service's directory. Keep root from
-    // following that user's symbolic links to files that the user cannot reach.
+    // A non-root user who renews certificates may have write access to /etc/vault-redirector. Keep
+    // root from following that user's symbolic links to files that the user cannot reach.
     if isRoot {
       LinkGuard(directory: layout.directory, groupName: layout.group, groupID: serviceGroupID)
         .install()
@@ -219,7 +219,7 @@ final class LinuxHost: Host {
 
   func listeningPorts(ofProcess pid: Int32) -> Set<UInt16>? { TCPListeners.ports(ofProcess: pid) }
 
-  /// False on a kernel without IPv6, which lacks this file.
+  /// False on a kernel without IPv6, where the /proc file is missing.
   var isIPv6OnlyByDefault: Bool { kernelNumbers(in: "/proc/sys/net/ipv6/bindv6only") == [1] }
 
   func hasProgram(_ name: String) -> Bool {
@@ -246,9 +246,9 @@ final class LinuxHost: Host {
       }
       heldLock = consume lock
     } catch {
-      // Go on without the lock rather than let a certificate expire. A user outside the key's group
-      // cannot open the lock file. And without the packages' tmpfiles.d entry, the file is missing
-      // until root can create it.
+      // In two cases, go on without the lock rather than let a certificate expire. A non-root user
+      // outside `layout.group` cannot open the lock file. And without the packages' tmpfiles.d
+      // entry, the file is missing until root can create it.
       if !isRoot || !exists(HostLock.path) { return true }
       throw CommandError(exitCode: .osError, message: "\(HostLock.path): \(error)")
     }
@@ -264,8 +264,8 @@ final class LinuxHost: Host {
     isIgnoringSignals = true
   }
 
-  /// Runs `body` with `signals` blocked, so that it can clean up before a signal ends this process.
-  /// A signal still ends its child processes at once, unless `ignoreSignals` was called.
+  /// Runs `body` with `signals` blocked, so that `body` can clean up before a signal ends this
+  /// process. Child processes still get the signals at once, unless `ignoreSignals` was called.
   func deferringSignals<Result>(_ body: () throws(CommandError) -> Result) throws(CommandError)
     -> Result
   {

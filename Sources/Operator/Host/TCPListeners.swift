@@ -26,7 +26,8 @@ struct TCPListeners {
   }
 
   /// Reads a table's listening sockets. The kernel lists them first, so reading stops at the first
-  /// other row. That saves formatting the rest, which can be hundreds of thousands of rows.
+  /// socket in another state. The kernel then need not format the rest, which can be hundreds of
+  /// thousands of rows.
   private static func listeners(inTable path: String) throws(SystemError) -> [Socket] {
     // fopen(3) only reads the strings. The stream is used only here, and closed at the end.
     guard let table = unsafe fopen(path, "re") else { throw SystemError("open", code: errno) }
@@ -50,8 +51,8 @@ struct TCPListeners {
 
   /// The ports of the listening sockets that a process has open. Nil if /proc does not show them.
   static func ports(ofProcess pid: Int32) -> Set<UInt16>? {
-    // Search both network namespaces. A service may have its own, but the sockets that systemd
-    // passes to it belong to the host's.
+    // Search the host's network namespace and the process's. A service may have its own namespace,
+    // but the sockets that systemd passes to it belong to the host's.
     guard let host = TCPListeners(), let own = TCPListeners(in: "/proc/\(pid)/net"),
       let targets = descriptorTargets(of: pid)
     else { return nil }

@@ -23,8 +23,9 @@ struct Credentials {
   private var sources: [String: CredentialSource] = [:]
   private let host: any Host
 
-  /// Whether the path is in any unit's credentials directory. The service's own directory is not
-  /// enough, because in a `UnitCopy`, `%d` expands to the unit copy's directory.
+  /// Whether the path is systemd's copy of a credential, for any unit. Other units count because
+  /// the path may come from a `UnitCopy`, where `%d` expands to that unit's own credentials
+  /// directory.
   static func isCopy(_ path: String) -> Bool { path.hasPrefix(root) }
 
   init(on host: any Host) throws(CommandError) {
@@ -61,9 +62,10 @@ struct Credentials {
     return try? sourceInDirectory(of: name)
   }
 
-  /// Finds a credential's file among the sources that are directories. If none has the file,
-  /// returns the path at which to create it: in the unencrypted directory whose credential name is
-  /// the longest prefix of `name`.
+  /// Finds the file for the credential `name` in the directories that `LoadCredential=` loads. If
+  /// the file is missing, returns the path at which to create it. That path is in the unencrypted
+  /// directory whose credential name is the longest prefix of `name`. Nil if no directory fits, or
+  /// the credential may be encrypted.
   ///
   /// - Throws: If a directory that may have the file cannot be examined.
   private func sourceInDirectory(of name: String) throws(CommandError) -> String? {
@@ -98,7 +100,8 @@ struct Credentials {
   /// - Throws: If this user may not search a directory in the path.
   private func exists(_ path: String) throws(CommandError) -> Bool {
     if host.exists(path) { return true }
-    // `host.exists` is also false for a file in an inaccessible directory. Reading it throws then.
+    // `host.exists` is also false for a file in an inaccessible directory. A read tells the two
+    // cases apart: it returns nil for a missing file, and throws for an inaccessible file.
     return try host.read(path) != nil
   }
 

@@ -4,8 +4,9 @@ import Sys
 /// The command line and environment of the service's next start. The commands take the service's
 /// settings from here.
 ///
-/// Normally systemd expands both for a `UnitCopy`, so they reflect every drop-in and environment
-/// file. Otherwise they are estimated from the unit and its environment files.
+/// Normally a `UnitCopy` prints the arguments and variables that systemd gives it, which reflect
+/// every drop-in and environment file. Where no unit copy runs, they are estimated from the unit
+/// and its environment files.
 struct Invocation: Equatable {
   /// The JSON that the `print-invocation` command prints inside the unit copy.
   struct Printed: Codable {
@@ -21,7 +22,8 @@ struct Invocation: Equatable {
   var hasWrapper = false
 
   var settings: Settings {
-    // A `cred:NAME` path is invalid without this variable, which an estimated environment lacks.
+    // Add `CREDENTIALS_DIRECTORY`, which an estimated environment lacks. A `cred:NAME` path is
+    // invalid without it.
     let credentials = ["CREDENTIALS_DIRECTORY": Credentials.directory]
     return Settings(
       arguments: arguments, environment: environment.merging(credentials) { $1 },
@@ -30,8 +32,8 @@ struct Invocation: Equatable {
 }
 
 extension Invocation {
-  /// Estimates the invocation without running a unit copy, from `systemctl show` if that works, and
-  /// from the environment files.
+  /// Estimates the invocation without running a `UnitCopy`. The estimate uses the environment files
+  /// and, if it is available, the output of `systemctl show`.
   ///
   /// - Throws: If an environment file is unreadable, since that file could override any setting.
   ///   For example, only root can read a file that contains a token.

@@ -1,6 +1,7 @@
 extension Host {
   /// Whether the service will next run as a non-root user outside `layout.group`, and so cannot
-  /// read the key through that group. A unit adapted from the Python redirector's may do so.
+  /// read the key through that group. This can happen with a unit that was adapted from the Python
+  /// redirector's.
   func lacksKeyGroup(_ service: SystemdUnit) -> Bool {
     // An empty `User` means root. With `DynamicUser=yes`, systemd shows the dynamic user's name
     // here.

@@ -87,8 +87,8 @@ struct SystemdUnit: Equatable {
   /// systemd's ID for this run of the unit. It changes with each start.
   var invocationID: String { self["InvocationID"] }
 
-  /// These three read the status text that the daemon sends to systemd. They are false without
-  /// `Type=notify`, because the text is then empty.
+  /// The next three properties read the status text that the daemon sends to systemd. They are
+  /// false without `Type=notify`, because the text is then empty.
   var reportsNoTarget: Bool { isActive && self["StatusText"].contains(Readiness.noTargetText) }
   var isDraining: Bool { isActive && self["StatusText"].hasPrefix(Readiness.drainText) }
   var rejectsFiles: Bool { isActive && self["StatusText"].contains(TLSReloadResult.rejectionText) }

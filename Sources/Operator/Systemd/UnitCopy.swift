@@ -12,8 +12,8 @@ struct UnitCopy {
     "Environment", "EnvironmentFile", "PassEnvironment", "UnsetEnvironment",
   ]
 
-  /// Drop-in lines for the copy and its sockets. They keep a failed copy from rebooting the host,
-  /// whatever the service's unit or a drop-in for all units says.
+  /// Drop-in lines for the unit copy and its sockets. They keep a failed copy from rebooting the
+  /// host, even if the service's unit or a drop-in for all units sets such an action.
   ///
   /// They do not disable an `OnFailure=` or `OnSuccess=` in a drop-in for all services or sockets.
   static let withoutActions = [
@@ -45,16 +45,17 @@ struct UnitCopy {
 
   var hasWrapper: Bool { start == nil }
 
-  /// A hint for a failed copy if `ExecStart=` has an absolute path other than `own`, or else nil.
-  /// That path may be the Python redirector, which has the same file name.
+  /// A hint for the error message when the unit copy fails: `ExecStart=` may run the Python
+  /// redirector, which has the same file name as this program. Nil unless `ExecStart=` has that
+  /// file name in an absolute path other than `own`, this program's path.
   func otherProgram(than own: String) -> String? {
     guard let path = start?.path, path.hasPrefix("/"), path != own else { return nil }
     return "\(startFile): ExecStart= runs \(path), and not \(own); if that is another program, "
       + startRemedy
   }
 
-  /// Tells the operator how to correct `ExecStart=`. For a drop-in it says "lines", because an
-  /// empty `ExecStart=` must precede the new command there.
+  /// Tells the operator how to correct `ExecStart=`. The text for a drop-in says "lines", because a
+  /// drop-in has two: an empty `ExecStart=` that resets the unit's command, and the new command.
   private var startRemedy: String {
     let edit =
       startFile.hasSuffix(".conf") ? "remove the ExecStart= lines from" : "correct the line in"
@@ -64,7 +65,8 @@ struct UnitCopy {
   /// The service's settings that the copy takes over. `[Unit]` and `Sockets=` are left out, because
   /// their dependencies would start or stop other units.
   private var settings: [UnitFile.Assignment] {
-    // `ExitType=` is left out because the copy is a oneshot unit, which cannot have `cgroup`.
+    // Leave out `ExitType=`, because the copy is a oneshot unit, which cannot have
+    // `ExitType=cgroup`.
     let leftOut = ["Sockets", "ExecStart", "ExitType", "NFTSet"]
     return original.assignments.filter { !leftOut.contains($0.key) }
       + firewallEntries.map { .init(key: "NFTSet", value: $0) }
@@ -72,15 +74,15 @@ struct UnitCopy {
 
   /// The copy's `NFTSet=` entries, which let it through the same firewall rules as the service.
   ///
-  /// While the service has a process, the copy gets only the `cgroup:` entries. The service has
-  /// already put their shared user and group in the nftables sets. And systemd would remove both
-  /// from the sets when a copy with `user:` or `group:` entries ends, although the service still
-  /// runs.
+  /// While the service has a process, the copy gets only the `cgroup:` entries. It needs no `user:`
+  /// or `group:` entries, because it shares the service's user and group, which are already in the
+  /// nftables sets. Such entries would also do harm: when the copy ends, systemd would remove the
+  /// running service's user and group from the sets.
   ///
   /// Two cases remain unsolved, each until the service's next restart:
   ///
-  /// - If the service starts while a copy has those entries, the copy's end removes the service
-  ///   from the sets.
+  /// - If the service starts while a copy has `user:` or `group:` entries, systemd removes the
+  ///   service's user and group from the sets when the copy ends.
   /// - If `User=` has changed since the service started, the firewall blocks the copy.
   private var firewallEntries: [String] {
     let lines = original.values(of: "NFTSet")
@@ -93,9 +95,9 @@ struct UnitCopy {
     return kept.map(String.init)
   }
 
-  /// Drop-in lines that override `ExitType=` and `NFTSet=`. `settings` filters both, but an
-  /// inherited drop-in would bring them back. Each is overridden only if it is inherited, because
-  /// an older systemd logs a warning for an unknown key.
+  /// Drop-in lines that override `ExitType=` and `NFTSet=`. `settings` filters both out of the
+  /// copy's text, but a drop-in for all services would set them again. A key is overridden only if
+  /// such a drop-in sets it, because an older systemd logs a warning for an unknown key.
   private var inheritedResets: [String] {
     var lines: [String] = []
     if !inherited.values(of: "ExitType").isEmpty { lines.append("ExitType=main") }
@@ -121,9 +123,9 @@ struct UnitCopy {
     return Self.text(settings, "\(start.program) --operator \(command.rawValue)\(start.arguments)")
   }
 
-  /// The text of a copy that prints the service's arguments and environment. It has no sandbox, so
-  /// it works even if the service cannot start. It runs `program`, since the unit may name an older
-  /// one.
+  /// The text of a unit copy that prints the service's arguments and environment. The copy has no
+  /// sandbox, so it works even if the service cannot start. It runs `program` instead of the
+  /// service's executable, which may be an older program.
   func textPrintingInvocation(with program: String) -> String {
     var kept = original.assignments.filter { Self.invocationKeys.contains($0.key) }
     // This copy loads no credentials. Set the variable anyway, so that paths built from it can be
@@ -133,8 +135,8 @@ struct UnitCopy {
     return Self.text(kept, "\"\(program)\" --operator \(command)\(start?.arguments ?? " $OPTIONS")")
   }
 
-  /// The text of a copy that tries to open `paths`. It runs `program`, even if the service has a
-  /// wrapper.
+  /// The text of a unit copy that tries to open `paths` with the service's rights. The copy runs
+  /// `program` directly, even if another program (a wrapper) starts the service's daemon.
   func textOpening(_ paths: [String], with program: String) -> String {
     let prefixes = original.values(of: "ExecStart").last?.prefix(while: Self.marks.contains) ?? ""
     // Keep the prefixes `+` and `!`, with which the service runs as root despite `User=`.
@@ -160,8 +162,9 @@ struct UnitCopy {
     var lines = ["User=\(service["User"])", "Group=\(service["Group"])"]
     // Keep systemd from removing the service's runtime directory when the copy ends.
     lines.append("RuntimeDirectoryPreserve=yes")
-    // With a dynamic user, systemd moves a preserved directory to /run/private. So if the service
-    // does not preserve its directory, the copy only gets write access to it.
+    // If the service does not preserve its runtime directory, the copy must not either: with a
+    // dynamic user, systemd would move the directory to /run/private. So the copy drops
+    // `RuntimeDirectory=`, and gets write access through `ReadWritePaths=` instead.
     if service["RuntimeDirectoryPreserve"] == "no" {
       lines.append("RuntimeDirectory=")
       lines += service.words("RuntimeDirectory").map { "ReadWritePaths=-/run/\($0)" }
@@ -176,19 +179,21 @@ struct UnitCopy {
     var lines = ["User", "Group"].map { "\($0)=\(service[$0])" }
     lines.append("DynamicUser=\(service["DynamicUser"] == "yes")")
     lines += ["SupplementaryGroups=", "SupplementaryGroups=\(service["SupplementaryGroups"])"]
-    // Drop these directories. If the copy's user differs from the running service's, systemd would
-    // move them or change their owner.
+    // Clear `RuntimeDirectory=` and the like. If the copy's user differs from the running
+    // service's, systemd would move the service's directories or change their owner.
     lines += ["Runtime", "State", "Cache", "Logs", "Configuration"].map { "\($0)Directory=" }
-    // The working directory and the credentials' files may be missing before the first start.
+    // Clear the working directory and the credentials, which may be missing before the service's
+    // first start.
     lines += ["WorkingDirectory=", "LoadCredential="]
-    // An AppArmor profile allows files by path, so it would deny the staged files (`FILE.new~`).
+    // Clear the AppArmor profile. It allows files by path, so it would deny the staged files
+    // (`FILE.new~`) that the copy has to open.
     lines.append("AppArmorProfile=")
     return lines
   }
 
-  /// The text of a copy of a socket unit. A private network namespace lets it bind the same
-  /// addresses, and keeps clients away. A Unix socket becomes an abstract socket, which the
-  /// namespace also isolates.
+  /// The text of a copy of a socket unit. A private network namespace lets the copy bind the same
+  /// addresses as the original, and keeps clients away. A Unix socket becomes an abstract socket,
+  /// which the namespace also isolates.
   func copy(of socket: SystemdUnit) -> [String] {
     var lines = ["[Socket]", "Service=\(unitName)", "PrivateNetwork=yes", "FreeBind=yes"]
     lines += ["BindIPv6Only", "FileDescriptorName"].map { "\($0)=\(socket[$0])" }

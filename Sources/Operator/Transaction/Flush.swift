@@ -10,8 +10,8 @@ import Sys
 struct Flush {
   let host: any Host
 
-  /// Flushes the files, their link targets, and every directory above either, since each may be
-  /// new.
+  /// Flushes the files, their link targets, and all their parent directories, since any of these
+  /// may be new.
   func files(_ paths: [String]) {
     var flushed: Set<String> = []
     for start in paths + paths.compactMap(host.resolvedPath) {
@@ -23,8 +23,9 @@ struct Flush {
     }
   }
 
-  /// Flushes the links that enable units, which systemctl does not do. Call this only if such links
-  /// have changed: it flushes their whole file system, which may also hold Vault's data.
+  /// Flushes the symbolic links that enable units, because systemctl does not. This flushes their
+  /// whole file system, which may also hold Vault's data, so call it only if the links have
+  /// changed.
   func unitLinks() { flush(.fileSystem, at: host.layout.unitDirectory) }
 
   private func flush(_ scope: FlushScope, at path: String) {

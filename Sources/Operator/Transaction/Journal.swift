@@ -49,12 +49,12 @@ struct Journal: Codable, Equatable {
   /// The transition back to the units' old state. Nil if the transaction leaves systemd alone.
   let service: ServiceTransition?
 
-  /// Whether a rollback would touch no unit, and only files that are directly in `directory`.
+  /// Whether the journal names no unit, and all its files are directly in `directory`.
   func isConfined(to directory: String) -> Bool {
     service == nil
       && files.allSatisfy { file in
         let isName = !["", ".", ".."].contains(fileName(of: file.path))
-        // Reject a NUL: the kernel would end the path there, and use another path than was checked.
+        // Reject a path with a NUL. The kernel would cut the path there, and use an unchecked path.
         return isName && !file.path.utf8.contains(0) && parentDirectory(of: file.path) == directory
       }
   }

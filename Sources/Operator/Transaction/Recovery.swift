@@ -3,8 +3,8 @@ import Configuration
 /// Rolls back a transaction that a kill or a power loss interrupted, or whose rollback failed. Each
 /// `Transaction` runs this first, once it holds the host's lock.
 struct Recovery {
-  /// The unit that runs a recovery at boot. The sockets and the service start after it, so it can
-  /// queue systemd jobs, but must not wait for them.
+  /// The unit that runs a recovery at boot. The sockets and the service are ordered after this
+  /// unit. So the recovery can queue their jobs, but waiting for those jobs would deadlock.
   static let unit = "vault-redirector-recover.service"
 
   let host: any Host
@@ -15,8 +15,8 @@ struct Recovery {
   /// - Returns: Whether a transaction was rolled back.
   func run() throws(CommandError) -> Bool {
     let hasRolledBack = try clearJournal()
-    // Remove the old journal's line from the refusals file now. Later, the caller's own journal
-    // will have the same path, and would be mistaken for the old one.
+    // The refusals file may have a line about the journal that was just cleared. Remove that line
+    // now. The caller's own journal will have the same path, so the line would seem to still apply.
     host.endRefusalOfJournal()
     return hasRolledBack
   }
@@ -27,8 +27,8 @@ struct Recovery {
       return true
     }
     if host.exists(Journal.Phase.staged.path(in: host.layout)) {
-      // In this phase the service's files are consistent, so an unreadable journal is just removed.
-      // If its write was cut short, no other file has been staged yet.
+      // In the `staged` phase the service's files are consistent, so it is safe to just remove an
+      // unreadable journal. If a crash cut the journal's write short, no other file was staged yet.
       let journal = (try? journal(.staged)) ?? Journal(files: [], service: nil)
       try Rollback(of: journal, on: host).cleanUp()
     }

@@ -41,21 +41,21 @@ struct Rollback {
   func restoreService(waits: Bool) throws(CommandError) {
     guard let old = journal.service else { return }
     let units = try host.units(SystemdUnit.managed)
-    // There are no units without systemd, as when an image is built.
+    // Without systemd, as when an image is built, there are no units to restore.
     if units.isEmpty { return }
     if waits {
       try host.runCommands(old.commandsAfterFiles(units))
       return try run(old.commandsToRun(units), toReach: old.target)
     }
-    // Stop units before the `daemon-reload`. After it, systemd refuses to stop a unit whose file is
-    // gone.
+    // Stop units before the `daemon-reload`. After the reload, systemd refuses to stop a unit whose
+    // file is gone.
     let jobs = old.commandsToQueue(units)
     try host.runCommands(jobs.stop + old.commandsAfterFiles(units) + jobs.start)
   }
 
-  /// Runs the stop and start commands. If the service was started but not active, as in a restart
-  /// loop, it may be unable to start at all. It is then started separately, and a failure is only a
-  /// warning.
+  /// Runs the stop and start commands of a rollback. A service that was still starting before the
+  /// transaction, as in a restart loop, may be unable to start at all. Such a service is started
+  /// separately from its sockets, and its failure is only a warning.
   private func run(_ commands: [[String]], toReach old: ServiceState) throws(CommandError) {
     let service = SystemdUnit.service
     guard old.process == nil, old.started.contains(service), let start = commands.last else {
@@ -74,7 +74,8 @@ struct Rollback {
     try cleanUp()
   }
 
-  /// Removes the staged files, the saved files and the journal. A commit ends with this too.
+  /// Removes the staged files, the saved files and the journal. `Transaction` also calls this after
+  /// a commit.
   func cleanUp() throws(CommandError) {
     for file in journal.files {
       try host.perform(.remove(file.stagedPath))

@@ -4,8 +4,8 @@ struct ServiceState: Codable, Equatable {
   var enabled: [String]
   /// The started units, in the order in which they start.
   var started: [String]
-  /// The invocation ID of the service's process, which may keep running in this state. Nil if
-  /// reaching this state needs a new process.
+  /// The invocation ID of the service's process. A transition to this state need not restart that
+  /// process. Nil if the service is not active, or if reaching this state needs a new process.
   var process: String?
 
   /// The current state of `units`.

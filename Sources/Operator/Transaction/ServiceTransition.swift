@@ -2,7 +2,7 @@
 /// transaction uses it to reach the new state, and a rollback to reach the old state.
 struct ServiceTransition: Equatable {
   var target: ServiceState
-  /// Whether to stop and start the sockets. A change to their unit files takes effect only then.
+  /// Whether to stop and start the sockets. Changed socket units take effect only after that.
   var reopensSockets = false
   /// Whether another file becomes the service's unit. The links that enable the units are then
   /// recreated.
@@ -31,8 +31,8 @@ struct ServiceTransition: Equatable {
     let present = ServiceState(of: units)
     let hasSameSockets =
       present.started.filter { $0 != service } == target.started.filter { $0 != service }
-    // If the sockets need no change, at most the service restarts. Clients wait on the open
-    // sockets.
+    // If the sockets need no change, leave them open, so that clients wait there during a restart.
+    // Restart the service unless `target` keeps its current process.
     if hasSameSockets, !reopensSockets, target.started.contains(service) {
       return target.process != nil && target.process == present.process
         ? [] : [["restart", service]]
@@ -43,8 +43,8 @@ struct ServiceTransition: Equatable {
       + Self.command("start", target.started)
   }
 
-  /// Like `commandsToRun`, but the commands only queue their jobs. No unit is in both lists,
-  /// because its start job would replace its stop job.
+  /// Like `commandsToRun`, but the commands only queue their jobs. No unit is in both `stop` and
+  /// `start`, because systemd would replace the unit's stop job with its start job.
   ///
   /// If every unit is stopped, as at boot, this starts the enabled units, as a normal boot would.
   func commandsToQueue(_ units: [SystemdUnit]) -> (stop: [[String]], start: [[String]]) {

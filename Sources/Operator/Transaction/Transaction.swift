@@ -22,7 +22,8 @@ final class Transaction {
     /// error rolls the transaction back.
     let check: () throws(CommandError) -> Void
     /// The `systemctl` commands that make the daemon reread its files if it is not restarted. They
-    /// run before the commit, so an interruption cannot leave the files committed but unread.
+    /// run before the commit, so that an interruption cannot leave committed files that the daemon
+    /// has not read.
     var reloadCommands: [[String]] = []
     /// The longest that the running process takes to drain and stop.
     let stopSeconds: Int
@@ -46,9 +47,9 @@ final class Transaction {
     hasRepaired = try Recovery(host: host, waitsForUnits: true).run()
   }
 
-  /// Like `init(on:)`, but waits neither for the lock nor for systemd's jobs. A command that the
-  /// service's start waits for needs this to avoid a deadlock. Returns nil if another command has
-  /// the lock.
+  /// Like `init(on:)`, but waits neither for the lock nor for systemd's jobs. Use this if the
+  /// service's start may be waiting for the calling command, which could otherwise deadlock.
+  /// Returns nil if another command has the lock.
   init?(withoutWaitingOn host: any Host) throws(CommandError) {
     guard try host.lock(waits: false) else { return nil }
     self.host = host
@@ -71,8 +72,8 @@ final class Transaction {
 
   private func path(_ phase: Journal.Phase) -> String { phase.path(in: host.layout) }
 
-  /// Stages, applies and commits the changes. If a step fails, this rolls back and throws its
-  /// error.
+  /// Stages, applies and commits the changes. If a step fails, this rolls back and throws that
+  /// step's error.
   ///
   /// - Parameters:
   ///   - filesInPlace: Other files that the new settings need. They are flushed before the commit.
