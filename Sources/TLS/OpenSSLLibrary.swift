@@ -3,6 +3,11 @@ import Glibc
 import Synchronization
 import Sys
 
+// The `TLS` module wraps OpenSSL for the rest of the program. This file has the process-wide parts:
+// starting the library, wiping its memory, and reading its errors. `Session` serves one connection,
+// with a context from `Configuration`, which `Reload` replaces. `X509` parses and judges
+// certificates, and `Outbound` is for connections to Consul and the nodes.
+
 /// The version of the OpenSSL library in use, as `--version` prints it: `OpenSSL 3.0.19 27 Jan
 /// 2026`. It can differ from the version that the program was compiled with.
 package func openSSLVersionText() -> String {
@@ -31,7 +36,7 @@ package let isOpenSSLStarted: Bool = {
   return OPENSSL_init_ssl(UInt64(options), nil) == 1
 }()
 
-/// Empty if openssl.cnf leaves no SHA-256, and so no TLS either.
+/// The SHA-256 digest; empty if openssl.cnf disables SHA-256, in which case TLS cannot work either.
 func sha256(_ bytes: Span<UInt8>) -> [UInt8] {
   startOpenSSL()
   var digest = [UInt8](repeating: 0, count: 32)
@@ -42,25 +47,25 @@ func sha256(_ bytes: Span<UInt8>) -> [UInt8] {
   return isDone ? digest : []
 }
 
-/// In hexadecimal, as sha256sum(1) prints it.
+/// The SHA-256 digest in hexadecimal, as sha256sum(1) prints it.
 package func sha256Text(_ bytes: Span<UInt8>) -> String {
   hexadecimal(sha256(bytes))
 }
 
 /// Wipes the memory that OpenSSL frees while it reads a key. Its decoders would otherwise leave a
-/// line of the PEM text and the whole DER form of the key in freed memory. The same goes for a
-/// failed session, whose buffer may hold a token.
+/// line of the PEM text and the whole DER form of the key in freed memory. A failed session is
+/// wiped too, because its buffer may hold a token.
 enum WipedMemory {
   /// How many calls of `during` are running. While it is not 0, the memory that other threads free
   /// is wiped too.
   private static let activeScopes = Atomic<Int>(0)
 
-  /// Replaces OpenSSL's allocator by the C library's, with wiping. This must happen before OpenSSL
-  /// is used for anything else; otherwise that fails (CRYPTO_set_mem_functions(3)), nothing is
-  /// wiped, and everything else works.
+  /// Replaces OpenSSL's allocator by the C library's, with wiping. Call it before any other use of
+  /// OpenSSL. A later call has no effect (CRYPTO_set_mem_functions(3)): OpenSSL works, but nothing
+  /// is wiped.
   static func install() {
     // Each function behaves as malloc(3) specifies. With nil, OpenSSL keeps its own allocation
-    // function, which calls malloc. It expects null for a size of 0.
+    // function, which calls malloc. OpenSSL expects null for a size of 0.
     _ = unsafe CRYPTO_set_mem_functions(
       nil,
       { pointer, size, _, _ in unsafe WipedMemory.resize(pointer, to: size) },

@@ -1,11 +1,11 @@
 import COpenSSL
 
-/// The two certificates of a verified chain at whose end the server is rejected. With only the
-/// earlier one, a leaf that is renewed every day would hide the end of its CA.
+/// The leaf of a server's verified chain, and the CA whose expiry would first break that chain.
+/// Both are kept, because a leaf that is renewed every day would otherwise hide its CA's expiry.
 ///
 /// A probed node's chain is verified on each new connection, so about once a minute.
 package struct ChainExpiry: Equatable, Sendable {
-  /// Each one costs a verification, during a handshake.
+  /// The most successors of a CA to look for. Each costs a verification during a handshake.
   private static let successorsMax = 4
 
   package let leaf: CertificateFacts
@@ -15,8 +15,8 @@ package struct ChainExpiry: Equatable, Sendable {
   /// OpenSSL decides whether a CA has a successor, by verifying the server again just after that
   /// CA's end. So reissues, retired roots and cross-certificates need no rules here.
   ///
-  /// - Parameter verification: a valid `X509_STORE_CTX` that has succeeded. It stays as it is, and so
-  ///   does OpenSSL's error queue.
+  /// - Parameter verification: a valid `X509_STORE_CTX` that has succeeded. Neither it nor
+  ///   OpenSSL's error queue is changed.
   init?(of verification: OpaquePointer?) {
     ERR_set_mark()
     defer { ERR_pop_to_mark() }
@@ -38,7 +38,8 @@ package struct ChainExpiry: Equatable, Sendable {
     chain.dropFirst().map(\.facts).min { $0.notAfter < $1.notAfter }
   }
 
-  /// The chain at a Unix time, from the same store, certificates and parameters; nil if there is none.
+  /// Repeats the `original` verification as of a Unix time, ignoring the leaf's expiry. Returns the
+  /// verified chain, or nil if the verification fails.
   private static func verifyAgain(_ original: OpaquePointer?, at time: Int64) -> [Certificate]? {
     // This function owns the new context. It only borrows from the original, which outlives it.
     guard let context = unsafe X509_STORE_CTX_new() else { return nil }

@@ -18,21 +18,22 @@ package final class OutboundHandshake {
     /// The server requested a client certificate, and has sent nothing since we replied with ours,
     /// or with none. The request alone means little: by default Vault sends it and accepts either.
     case certificateSent
-    /// The server responded to that reply with this fatal alert.
+    /// The server sent this fatal alert after our reply to its certificate request.
     case certificateRejected(alert: UInt8)
   }
 
   package private(set) var stage = Stage.notStarted
-  /// The subject alternative names of the server's certificate, as `DNS:name`; nil until it came.
+  /// The subject alternative names of the server's certificate, as `DNS:name`; nil until it
+  /// arrives.
   package private(set) var serverNames: [String]?
-  /// Nil until the server's chain is verified, and without `recordsExpiry`.
+  /// Nil until the server's chain is verified. Stays nil unless `recordsExpiry` is set.
   package private(set) var expiry: ChainExpiry?
-  /// Why the server's chain has ended the handshake (X509_STORE_CTX_get_error(3)); nil if it has not.
+  /// The verification error that ended the handshake (X509_STORE_CTX_get_error(3)), or nil.
   package private(set) var chainError: Int?
   private let recordsExpiry: Bool
 
-  /// The ex_data slot in which an `SSL_CTX` retains its instance: a pooled connection outlives the
-  /// transfer that opened it.
+  /// The ex_data slot in which an `SSL_CTX` retains its `OutboundHandshake`, because a pooled
+  /// connection outlives the transfer that opened it.
   private static let index = unsafe CRYPTO_get_ex_new_index(
     CRYPTO_EX_INDEX_SSL_CTX, 0, nil, nil, nil
   ) { _, pointer, _, _, _, _ in
@@ -45,7 +46,8 @@ package final class OutboundHandshake {
   /// `limitServerMessages`.
   package init(observing context: UnsafeMutableRawPointer, recordsExpiry: Bool) {
     self.recordsExpiry = recordsExpiry
-    // The context owns this reference, unless it is out of memory; the stage then never changes.
+    // The context takes over this reference. If that fails for lack of memory, `stage` never
+    // changes.
     let retained = unsafe Unmanaged.passRetained(self)
     if unsafe SSL_CTX_set_ex_data(OpaquePointer(context), Self.index, retained.toOpaque()) != 1 {
       unsafe retained.release()

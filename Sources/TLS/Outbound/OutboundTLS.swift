@@ -1,11 +1,11 @@
 import COpenSSL
 
-/// How many handshake messages and records without application data a server may send on one
-/// connection, together. A handshake has thirty at most. After it, servers send a few session
-/// tickets, and a key update once in many gigabytes.
+/// The most handshake messages and non-data records, in total, that a server may send on one
+/// connection. A handshake has thirty at most. After it, servers send a few session tickets, and a
+/// key update once in many gigabytes.
 private let serverMessagesMax = 256
 
-/// The ex_data index of that count.
+/// The ex_data index at which each `SSL` counts its server's messages.
 private let messageCountIndex = CRYPTO_get_ex_new_index(
   CRYPTO_EX_INDEX_SSL, 0, nil, nil, nil, nil)
 
@@ -42,7 +42,8 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
     switch type {
     case SSL3_RT_HANDSHAKE:
       unsafe CertificateMessage.check(isWritten, version, type, bytes, byteCount, ssl, nil)
-    // A record's header, and the real type of an encrypted one. Either begins with the type.
+    // The first byte is the record's type, both in a header and in an encrypted record's inner
+    // type.
     case SSL3_RT_HEADER, SSL3_RT_INNER_CONTENT_TYPE:
       // OpenSSL passes the header or the type, so there is at least one byte.
       if unsafe bytes.load(as: UInt8.self) == UInt8(SSL3_RT_APPLICATION_DATA) { return }
@@ -62,8 +63,9 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
 
 /// Ends each handshake of `context`, a valid `SSL_CTX` for clients, at a chain that is not trusted.
 ///
-/// From 8.17 on, libcurl would finish the handshake, and judge the chain afterwards. Such a server
-/// would get our client certificate, and its rejection of that would hide that it is not trusted.
+/// From 8.17 on, libcurl would finish the handshake, and judge the chain afterwards. An untrusted
+/// server would then get our client certificate. If it rejected that certificate, its alert would
+/// hide the untrusted chain.
 package func requireTrustedChain(in context: UnsafeMutableRawPointer) {
   unsafe SSL_CTX_set_verify(OpaquePointer(context), SSL_VERIFY_PEER, nil)
 }
@@ -74,6 +76,6 @@ private func disableFiniteFieldDH(in context: OpaquePointer) {
   // The caller's context is valid, and OpenSSL copies the new list.
   let names = unsafe Cipher.all(in: context).map(\.name)
   let kept = names.filter { name in !["DHE-", "ADH-", "TLS_"].contains { name.hasPrefix($0) } }
-  // Without any, OpenSSL keeps its list.
+  // If no cipher is left, OpenSSL keeps its previous list.
   unsafe SSL_CTX_set_cipher_list(context, kept.joined(separator: ":"))
 }

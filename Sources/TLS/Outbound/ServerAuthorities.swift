@@ -1,6 +1,6 @@
 import Sys
 
-/// Where the CAs are by which this program verifies Consul or Vault.
+/// The location of the CAs that verify Consul or Vault.
 package enum ServerAuthorities: Hashable, Sendable {
   case file(String)
   /// All files in and below a directory, whatever their names, as the Vault CLI reads
@@ -10,10 +10,10 @@ package enum ServerAuthorities: Hashable, Sendable {
   /// A file that is about to be installed.
   case pending(NamedBytes)
 
-  /// What the files had at one moment.
+  /// The result of one reading of the files.
   struct Contents {
     var certificates: [Certificate] = []
-    /// For the files of a directory that have no usable CA.
+    /// An error for each file of a directory that has no usable CA.
     var skipped: [TLSError] = []
     var warnings: [TLSWarning] = []
 
@@ -25,7 +25,8 @@ package enum ServerAuthorities: Hashable, Sendable {
 
   private static let entriesMax = 4096
 
-  /// Changes with the files. Parsing a directory of public CAs takes 40 ms, and this 2 ms.
+  /// A hash of the files, to detect changes without parsing. For a directory of public CAs, hashing
+  /// takes 2 ms and parsing 40 ms.
   var digest: Int {
     var digest = Hasher()
     for path in (try? paths()) ?? [] { _ = try? Self.file(at: path, addingTo: &digest) }
@@ -63,10 +64,10 @@ package enum ServerAuthorities: Hashable, Sendable {
 
   var name: String { path ?? "the value" }
 
-  /// Empty if they cannot be read.
+  /// Reads the CAs; empty if that fails.
   var certificates: [Certificate] { (try? read().certificates) ?? [] }
 
-  /// OpenSSL takes no certificate with an invalid extension for self-signed.
+  /// The self-signed CAs. `isSelfSigned` alone would miss a root with an invalid extension.
   var roots: [Certificate] { certificates.filter { $0.isSelfSigned || $0.hasSigned($0) } }
 
   func read() throws(TLSError) -> Contents {
@@ -74,7 +75,8 @@ package enum ServerAuthorities: Hashable, Sendable {
     return try read(addingTo: &digest)
   }
 
-  /// - Parameter digest: gets what `self.digest` has for the parsed bytes, also after an error.
+  /// - Parameter digest: receives the bytes that are read, as in `self.digest`, even if parsing
+  ///   fails.
   func read(addingTo digest: inout Hasher) throws(TLSError) -> Contents {
     var contents = Contents()
     switch self {

@@ -10,13 +10,13 @@ struct CredentialFiles {
   var authorities: CertificateChain? { authorityFile?.content }
   var crls: [RevocationList] { crlFile.content }
   private(set) var ticketKeys: TicketKeyFile?
-  /// The number of files, or of pairs, that were read again.
+  /// How many files were read successfully. A pair counts as one.
   private(set) var readCount = 0
 
   /// - Parameters:
   ///   - old: supplies the old content for each file that cannot be used.
-  ///   - changing: files that cannot be used now.
-  ///   - errors: receives the errors of these files.
+  ///   - changing: files that are being written, and so count as unusable.
+  ///   - errors: receives the error of each unusable file.
   /// - Throws: the first error, if `old` is nil.
   init(
     _ configuration: TLSConfiguration, keeping old: CredentialFiles?,
@@ -35,7 +35,7 @@ struct CredentialFiles {
           let new = try TLSCredentials(
             certificatePath: pair.certificate, keyPath: pair.key, replacing: kept,
             roots: KnownRoots(authorities: configuration.knownRoots))
-          // Without old content, the context that is made next rejects the pair as well.
+          // The first load can skip this check: creating the context rejects the pair then.
           if kept != nil { try TLSContext.check(new, under: configuration.policy) }
           return new
         })
@@ -81,7 +81,8 @@ struct CredentialFiles {
   }
 
   /// Warnings for the client CAs of `old` whose keys were removed, and for its CRLs that were
-  /// removed without a newer replacement. A file that was truncated can look complete.
+  /// removed without a newer replacement. The removal may be an accident, because a truncated file
+  /// can look complete.
   func removed(since old: CredentialFiles) -> [TLSWarning] {
     guard let clients = configuration.clients else { return [] }
     let kept = authorities?.namesByKey ?? [:]

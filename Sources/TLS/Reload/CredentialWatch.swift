@@ -1,8 +1,12 @@
 import Glibc
 package import Sys
 
-/// Detects changed files, and replaces the TLS context as soon as the new files fit together.
-/// Confined to one thread, which must not be a worker's.
+/// Detects changes of the listeners' TLS files, and publishes a new `TLSContext` once they have
+/// stopped changing. The files are the pairs, the client CAs, the CRLs and the ticket keys.
+///
+/// This folder is the reload logic: `CredentialFiles` reads the files, and keeps the last good
+/// content of each. The daemon's `TLSReloader` owns the watch. An *attempt* is one try at loading
+/// the files. Confined to one thread, which must not be a worker's.
 ///
 ///     unchanged ──files differ──► changing ──same at the next poll──► reloaded ──► unchanged
 ///                                  └──differ again──┘
@@ -31,19 +35,19 @@ package struct CredentialWatch {
   private let clients: ClientTrustStore?
   private var files: CredentialFiles
   /// The state of the files at the last attempt to load them, successful or not; nil for a file
-  /// that was left out because it was being written. That one is loaded when it stops changing.
+  /// that was left out because it was being written. Such a file is loaded when it stops changing.
   private var attempted: [FileState?]
-  /// The paths of the files that could not be read at that attempt.
+  /// The paths of the files that could not be read at the last attempt.
   private var unreadable: [String] = []
-  /// When to try a certificate again that was rejected at that attempt: it is valid by then, or the
-  /// old one is not any more. In Unix time.
+  /// The Unix time at which to retry a rejected certificate: when it becomes valid, or the served
+  /// one nears or reaches its expiry. Nil if no retry is planned.
   private var retryTime: Int64?
   /// The state at the last poll, if it differed from `attempted`.
   private var pending: [FileState]?
-  /// How many polls in a row have found other files than the one before.
+  /// How many polls in a row have found the files changed since the previous poll.
   private var unsettledPolls = 0
-  /// After so many, the files are loaded that have not changed since the last poll: one that is
-  /// written all the time must not hold the others back.
+  /// After this many unsettled polls, the files that have stopped changing are loaded. A file that
+  /// is written all the time must not hold the others back.
   private static let unsettledPollsMax = 25
 
   /// Loads all files of `configuration` for the first time.
@@ -66,14 +70,14 @@ package struct CredentialWatch {
   /// The last poll found files that may still be changing.
   package var isSettling: Bool { pending != nil }
 
-  /// It is time to try a certificate again that was not valid at the last reload.
+  /// Whether it is time to retry a certificate that the last reload rejected or postponed.
   package var isRetryDue: Bool {
     guard let retryTime else { return false }
     return retryTime <= WallClock.now()
   }
 
-  /// Checks the files for changes. Loads them if they have changed, and are the same as at the last
-  /// poll, or if one can be read that could not be read before.
+  /// Checks the files for changes. Loads them once a change has been stable for two polls, an
+  /// unreadable file has become readable, or a retry is due.
   package mutating func poll() -> PollResult {
     let now = configuration.fileStates
     if now == attempted {
@@ -89,7 +93,7 @@ package struct CredentialWatch {
     let changing = paths(whose: now, differFrom: pending ?? now)
     let changed = Set(paths(whose: now, differFrom: attempted))
     var result = reload(without: changing)
-    // A reload of other files reports no certificate as replaced.
+    // If no certificate or key file has changed, report no certificate as replaced.
     let pairs = configuration.credentials.flatMap { [$0.certificate, $0.key] }
     if changed.isDisjoint(with: pairs) { result.replaced = [] }
     return .reloaded(result)
@@ -146,8 +150,8 @@ package struct CredentialWatch {
     result.hasNewTicketKey = applyTicketKeys()
   }
 
-  /// Keeps the old pair if the new one is worse. Client CAs and CRLs have no such rule: the old ones
-  /// could accept a client that is rejected now.
+  /// Keeps the old pair if the new one is worse. New client CAs and CRLs are never judged that way,
+  /// because the old ones could accept a client that the new ones reject.
   private mutating func revertRejectedCertificates(
     _ next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) {
@@ -163,7 +167,7 @@ package struct CredentialWatch {
       case .skip, .reject: result.errors.append(.worseThanServed(decision.objections[0]))
       }
       next.credentials[index] = old
-      // At each of these, the decision can change.
+      // Retry at the next of these times, because the decision can change at each.
       var times = new.chain.facts.map(\.notBefore)
       times += [old.facts.lastSixthStart, old.facts.notAfter + 1]
       if let retryTime { times.append(retryTime) }
@@ -191,7 +195,7 @@ package struct CredentialWatch {
     return try next.context(clients: clients, trust: trust, tickets: tickets)
   }
 
-  /// Returns true if another key encrypts now.
+  /// Passes the file's ticket keys to the key ring. Returns true if the encrypting key has changed.
   @discardableResult
   private func applyTicketKeys() -> Bool {
     guard let keys = files.ticketKeys else { return false }
@@ -208,7 +212,8 @@ package struct CredentialWatch {
 }
 
 package struct TLSReloadResult: Equatable, Sendable {
-  /// In the status for systemd while the last reload has errors. The diagnosis looks for it there.
+  /// The daemon adds this text to its systemd status while the last reload has errors. The
+  /// diagnosis looks for the text there.
   package static let rejectionText = "refuses changed TLS files"
 
   /// The server certificate of one pair before and after the reload.

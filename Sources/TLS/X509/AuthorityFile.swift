@@ -1,7 +1,7 @@
 import FoundationEssentials
 
-/// The CAs of a file as the service's copy has them: the file's bytes, unless there is a private key
-/// among them, which the copy's group must not read.
+/// The content for a CA file's installed copy. If the file has a private key, only its certificates
+/// are returned, because the copy's group must not read the key.
 ///
 /// - Throws: why the certificates beside a key cannot be used.
 package func authoritiesWithoutKeys(in file: NamedBytes) throws(TLSError) -> [UInt8] {
@@ -13,14 +13,14 @@ package func authoritiesWithoutKeys(in file: NamedBytes) throws(TLSError) -> [UI
   }
 }
 
-/// As RFC 7468 §2 has it.
+/// Encodes `der` as a PEM block (RFC 7468 §2).
 func pemBlock(of der: [UInt8], label: String = "CERTIFICATE") -> [UInt8] {
   let text = Data(der).base64EncodedString(options: [.lineLength64Characters, .endLineWithLineFeed])
   return Array("-----BEGIN \(label)-----\n\(text)\n-----END \(label)-----\n".utf8)
 }
 
 extension PEMFile {
-  /// Also one in a format that this program does not read, such as OpenSSH's.
+  /// Includes keys in formats that this program cannot read, such as OpenSSH's.
   var hasPrivateKey: Bool {
     items.contains { $0.kind == .privateKey || $0.label.hasSuffix("PRIVATE KEY") }
   }

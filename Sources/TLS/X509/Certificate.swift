@@ -2,8 +2,8 @@ import COpenSSL
 
 /// Owns one reference to an `X509`.
 ///
-/// `@unchecked` is safe because nothing changes a shared certificate but OpenSSL's own cache in it,
-/// which OpenSSL locks. Its reference count is atomic.
+/// `@unchecked` is safe because only OpenSSL's cache inside a shared certificate changes, and
+/// OpenSSL locks that cache. The reference count is atomic.
 @safe
 final class Certificate: @unchecked Sendable {
   /// Valid as long as this object, which makes every use of it in this file safe.
@@ -58,27 +58,28 @@ final class Certificate: @unchecked Sendable {
   /// - Parameter now: Unix time.
   func isValid(at now: Int64) -> Bool { facts.invalidity(at: now, path: "") == nil }
 
-  /// By its key usage. Without that extension, OpenSSL sets every bit.
+  /// Whether its key usage allows digital signatures. True without that extension.
   var maySign: Bool { unsafe X509_get_key_usage(pointer) & UInt32(KU_DIGITAL_SIGNATURE) != 0 }
 
-  /// By its extended key usage, which is also all bits without that extension.
+  /// Whether its extended key usage allows `clientAuth`. True without that extension.
   var allowsClientAuth: Bool {
     unsafe X509_get_extended_key_usage(pointer) & UInt32(XKU_SSL_CLIENT | XKU_ANYEKU) != 0
   }
 
-  /// Whether its basic constraints say `CA:TRUE`. Other results of OpenSSL's are for old roots.
+  /// Whether its basic constraints say `CA:TRUE`. `X509_check_ca` returns more than 1 for old CAs
+  /// that lack this extension.
   var isAuthority: Bool { unsafe X509_check_ca(pointer) == 1 }
 
-  /// Whether OpenSSL finds an extension malformed or repeated. It then takes the certificate for one
-  /// without an issuer.
+  /// Whether OpenSSL finds an extension malformed or repeated. OpenSSL then finds no issuer for the
+  /// certificate.
   var hasInvalidExtension: Bool {
     ERR_set_mark()
     defer { ERR_pop_to_mark() }
     return unsafe X509_get_extension_flags(pointer) & UInt32(EXFLAG_INVALID) != 0
   }
 
-  /// The DNS names and IP addresses among its alternative names. An address that is listed as both
-  /// counts as the address.
+  /// The DNS names and IP addresses among its alternative names. An IP address that is also listed
+  /// as a DNS name is returned only as an address.
   var hostNames: [HostName] {
     let printed = unsafe CertificateFacts.alternativeNames(of: pointer)
     let names = printed.compactMap(HostName.init(printed:))
@@ -100,7 +101,8 @@ final class Certificate: @unchecked Sendable {
     return unsafe EVP_PKEY_eq(key, otherKey) == 1
   }
 
-  /// By name and key alone: `child` may name the serial number of another certificate of its CA.
+  /// Whether this CA has signed `child`, judged by name and key. The authority key identifier is
+  /// ignored, because it may have the serial number of another certificate of the same CA.
   func hasSigned(_ child: Certificate) -> Bool {
     let subject = unsafe X509_get_subject_name(pointer)
     let issuer = unsafe X509_get_issuer_name(child.pointer)
@@ -112,7 +114,7 @@ final class Certificate: @unchecked Sendable {
     return unsafe X509_verify(child.pointer, key) == 1
   }
 
-  /// Whether this has the name and the key of that root, from another issuer.
+  /// Whether this certificate has the name and the key of `root`, but another CA has signed it.
   func isCrossCertificate(of root: Certificate) -> Bool {
     guard root.isSelfSigned, !isSelfSigned, hasSameKey(as: root) else { return false }
     let subject = unsafe X509_get_subject_name(pointer)

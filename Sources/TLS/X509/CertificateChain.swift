@@ -1,28 +1,40 @@
 import COpenSSL
 
-/// The certificates of one PEM file, in its order; at least one. Each pointer that is passed to
-/// OpenSSL below is safe, because `certificates` owns it and OpenSSL does not keep it.
+/// The certificates of one PEM file, in its order; at least one.
+///
+/// This folder parses certificates, keys and CRLs (`PEMFile`), predicts whether clients accept a
+/// chain (`CertificateVerdict`), and decides on renewals (`PairDecision`, `AuthorityReplacement`).
+/// The rest of `TLS` and `Operator` call it. Its terms:
+///
+/// - The *leaf* is the server's own certificate.
+/// - A *path* leads from the leaf through its issuers. Its last certificate is the *top*.
+/// - A *spare* is a certificate of the file that is not on the path.
+/// - A *cross-certificate* has the name and key of a root, but another CA has signed it.
+/// - A *known root* is one that this host trusts (`KnownRoots`).
+///
+/// Each pointer that is passed to OpenSSL below is safe, because `certificates` owns it and OpenSSL
+/// does not keep it.
 ///
 /// After one root rotation with one cross-certificate, OpenSSL, Go, GnuTLS and Java accept the
 /// chain that is `sent` with either root. No order suits every library in these cases:
 ///
-/// - Two rotations between roots of different names: GnuTLS rejects the chain if it has only the
+/// - Two rotations between roots of different names: GnuTLS rejects the chain if it trusts only the
 ///   newest root. Removing the older cross-certificate and the oldest root from the file fixes
 ///   that, but locks out clients that have only the oldest root.
-/// - A certificate names the new root's serial number, as easy-rsa's do: OpenSSL does not take the
-///   cross-certificate for its issuer, so curl and Python need the new root.
-/// - The file has two issues of the old root: GnuTLS rejects the chain if it has only the new root.
-///   Removing one issue fixes that.
+/// - A certificate names the new root's serial number, as easy-rsa's do: OpenSSL does not accept
+///   the cross-certificate as its issuer, so curl and Python need the new root.
+/// - The file has two certificates of the old root: GnuTLS rejects the chain if it trusts only the
+///   new root. Removing one fixes that.
 /// - The chain exceeds the cross-certificate's path length: every client with only the old root
 ///   rejects it, and GnuTLS and Java do even with both roots.
 /// - Vault's `sign-self-issued` links two roots of one name: only Go follows that link.
 /// - Several older roots cross-sign the new one: curl and GnuTLS can reject the chain unless their
 ///   root is that of the file's first cross-certificate. Only the longest-lived cross-certificate
-///   has an expiry alarm.
+///   gets an expiry alert.
 struct CertificateChain: Sendable {
   let certificates: [Certificate]
 
-  /// The first certificate; in a server's file, its own.
+  /// The first certificate, which is the server's own once the chain is ordered.
   var leaf: Certificate { certificates[0] }
 
   /// The size in bytes of all subjects' names, as a handshake lists them.
@@ -35,8 +47,8 @@ struct CertificateChain: Sendable {
 
   var facts: [CertificateFacts] { certificates.map(\.facts) }
 
-  /// The subjects' names (RFC 2253), by the SHA-256 of their public keys. A successor can have the
-  /// same name.
+  /// The subjects' names (RFC 2253), by the SHA-256 of their public keys. The name alone cannot
+  /// tell a CA from its successor.
   var namesByKey: [[UInt8]: String] {
     let keys = certificates.map { certificate in
       var digest = [UInt8](repeating: 0, count: 32)
@@ -47,9 +59,9 @@ struct CertificateChain: Sendable {
     return Dictionary(zip(keys, facts.map(\.subject))) { first, _ in first }
   }
 
-  /// The names that identify the service, in no order: its DNS names but `localhost`, or else all
-  /// its alternative names, or else its subject. Servers of one service often differ in addresses
-  /// only.
+  /// The names that identify the service, in no order: the leaf's DNS names except `localhost`, or
+  /// else all its alternative names, or else its subject. IP addresses are left out if possible,
+  /// because they often differ between the servers of one service.
   var serviceNames: [String] {
     let all = unsafe CertificateFacts.alternativeNames(of: leaf.pointer).map { $0.lowercased() }
     if all.isEmpty { return [leaf.facts.subject] }
@@ -57,8 +69,8 @@ struct CertificateChain: Sendable {
     return hosts.isEmpty ? all : hosts
   }
 
-  /// This chain with the first certificate of `key` in front; nil if no leaf has this key. If the
-  /// others form one path from there, each is followed by its issuer. Otherwise they keep their order.
+  /// Sorts the chain, starting with the first certificate for `key`. If the rest form one path,
+  /// each is followed by its issuer. Otherwise they keep their order. Nil if no leaf has this key.
   ///
   /// A root with a valid cross-certificate comes last: it is not sent, and is no part of that path.
   ///
@@ -68,7 +80,7 @@ struct CertificateChain: Sendable {
     guard let owner = index(of: key) else { return nil }
     var rest = certificates
     let leaf = rest.remove(at: owner)
-    // The key of a CA in the chain was given by mistake.
+    // If this certificate has signed another, the operator has given a CA's key by mistake.
     if owner > 0, rest.contains(where: leaf.hasSigned) { return nil }
     let crossSigned = Self.crossSignedRoots(among: rest, at: now)
     rest.removeAll { crossSigned.contains(where: $0.isSame) }
@@ -76,8 +88,8 @@ struct CertificateChain: Sendable {
     return CertificateChain(certificates: path + crossSigned)
   }
 
-  /// Whether the file evidently has only the issuers of that key's certificate, as certbot's
-  /// `chain.pem` does. A leaf may call itself a CA, but is then self-signed or has a host's name.
+  /// Whether the file seems to have only CAs and no leaf for `key`, like certbot's `chain.pem`. A
+  /// certificate with `CA:TRUE` may still be a leaf if it is self-signed or has a host name.
   func lacksLeaf(for key: PrivateKey) -> Bool {
     defer { ERR_clear_error() }
     guard index(of: key) == nil, certificates.allSatisfy(\.isAuthority) else { return false }
@@ -85,16 +97,18 @@ struct CertificateChain: Sendable {
     return !lowest.isSelfSigned && lowest.hostNames.isEmpty
   }
 
-  /// Of the first certificate with this key. It leaves errors in OpenSSL's queue.
+  /// The index of the first certificate for `key`, or nil. Leaves errors in OpenSSL's queue.
   private func index(of key: PrivateKey) -> Int? {
     certificates.firstIndex { unsafe X509_check_private_key($0.pointer, key.pointer) == 1 }
   }
 
-  /// An ordered chain as a handshake has it: without the roots that have a valid cross-certificate.
+  /// The part of an ordered chain that a handshake sends. It omits the roots that have a valid
+  /// cross-certificate.
   ///
-  /// A client that trusts such a root has it already, and no place in the chain suits every library.
-  /// With only the older root, OpenSSL fails if the newer root comes before its cross-certificate, and
-  /// Java if it comes last. With only the newer root, GnuTLS fails if that root follows the older one.
+  /// A client that trusts such a root has it already, and no place in the chain suits every
+  /// library. If only the older root is trusted, OpenSSL fails when the newer root precedes its
+  /// cross-certificate, and Java fails when the newer root comes last. If only the newer root is
+  /// trusted, GnuTLS fails when that root follows the older one.
   ///
   /// - Parameter now: Unix time.
   func sent(at now: Int64) -> CertificateChain {
@@ -111,7 +125,8 @@ struct CertificateChain: Sendable {
     return certificates.filter { root in valid.contains { $0.isCrossCertificate(of: root) } }
   }
 
-  /// Each certificate followed by its issuer; nil if some are left over.
+  /// `leaf` and `others`, with each certificate followed by its issuer; nil unless they form one
+  /// path.
   private static func path(from leaf: Certificate, throughAll others: [Certificate])
     -> [Certificate]?
   {
@@ -131,12 +146,12 @@ struct CertificateChain: Sendable {
     certificates.elementsEqual(other.certificates) { $0.isSame(as: $1) }
   }
 
-  /// Those of its certificates that have signed this one. A self-signed one is its own issuer.
+  /// The chain's certificates that have signed `certificate`. A self-signed one is its own issuer.
   func issuers(of certificate: Certificate) -> [Certificate] {
     certificates.filter { $0.hasSigned(certificate) }
   }
 
-  /// Those of a server's certificates whose expiry makes clients fail, the leaf first.
+  /// The certificates of a server's chain whose expiry makes clients fail, the leaf first.
   ///
   /// - Parameter now: Unix time.
   func neededByClients(at now: Int64, roots: KnownRoots) -> [Certificate] {
@@ -151,7 +166,8 @@ struct CertificateChain: Sendable {
     return needed.filter { verified.contains(where: $0.isSame) }
   }
 
-  /// The further valid certificates that clients need if they lack a cross-signed root of the file.
+  /// The valid certificates, beyond `neededByClients`, that a client needs if it lacks the file's
+  /// cross-signed root and trusts only an older root.
   ///
   /// - Parameter now: Unix time.
   func neededByOlderClients(at now: Int64, roots: KnownRoots) -> [Certificate] {
@@ -159,19 +175,20 @@ struct CertificateChain: Sendable {
     if sent.certificates.count == certificates.count { return [] }
     let neededByAll = neededByClients(at: now, roots: roots)
     let path = sent.neededByClients(at: now, roots: roots)
-    // Where two roots have signed each other, the last step only leads back to the first root.
+    // If two roots have cross-signed each other, stop before the path returns to the first root.
     let steps = path.indices.prefix { index in
       !path[..<index].contains { $0.hasSigned(path[index]) }
     }
     return path[steps].filter { $0.isValid(at: now) && !neededByAll.contains(where: $0.isSame) }
   }
 
-  /// For a server's chain whose key is not at hand: its leaf is the one that has signed no other.
+  /// This chain with its leaf first, for a caller that lacks the key. The leaf is taken to be the
+  /// certificate that has signed no other.
   var withLeafFirst: CertificateChain {
     let ends = certificates.filter { candidate in
       !certificates.contains { $0 !== candidate && candidate.hasSigned($0) }
     }
-    // A spare CA has signed none either.
+    // A spare CA has signed no other certificate either, so prefer one with host names.
     guard let leaf = ends.first(where: { !$0.hostNames.isEmpty }) ?? ends.first else { return self }
     return CertificateChain(certificates: [leaf] + certificates.filter { $0 !== leaf })
   }
@@ -186,11 +203,11 @@ struct CertificateChain: Sendable {
     return .severalLeaves(path: path, serial: served.serial, notAfter: served.notAfter)
   }
 
-  /// A warning about the first certificate that should be followed by its issuer but is not.
+  /// A warning about the first certificate that is not followed by its issuer, or nil.
   ///
-  /// A root needs no issuer. The last of several certificates needs none either: its issuer is a
-  /// root that clients have. A leaf alone does need its issuer, because few CAs work without an
-  /// intermediate. Cross-signed roots at the end are where they belong, and count as issuers only.
+  /// Three kinds of certificate are exempt: a root, a cross-signed root at the end, and the last of
+  /// several certificates, whose issuer is a root that clients have. A lone leaf is not exempt,
+  /// because few CAs work without an intermediate.
   func brokenLink(path: String) -> TLSWarning? {
     let facts = self.facts
     let end = certificates.count - crossSignedRootsAtEnd
@@ -200,7 +217,8 @@ struct CertificateChain: Sendable {
         unsafe X509_check_issued(certificates[other].pointer, certificate) == X509_V_OK
       }
       if certificates[index].isSelfSigned { continue }
-      // The verdict reports that fault, which makes OpenSSL deny every link.
+      // OpenSSL finds no link next to an invalid extension. `CertificateVerdict` reports that
+      // fault.
       if certificates[index...].prefix(2).contains(where: \.hasInvalidExtension) { continue }
       if index + 1 < end, isIssuer(index + 1) { continue }
       if (end..<facts.count).contains(where: isIssuer) { continue }
@@ -216,7 +234,8 @@ struct CertificateChain: Sendable {
     return nil
   }
 
-  /// How many there are. Dates do not count: a cross-certificate may expire while the chain is served.
+  /// The number of cross-signed roots at the chain's end. Dates are ignored, because a
+  /// cross-certificate may expire while the chain is served.
   private var crossSignedRootsAtEnd: Int {
     let others = certificates.dropFirst()
     let roots = others.reversed().prefix { root in

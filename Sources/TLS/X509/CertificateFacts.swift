@@ -5,7 +5,7 @@ import Sys
 /// The facts about a certificate that logs and metrics show.
 package struct CertificateFacts: Hashable, Sendable {
   /// The subject's name in RFC 2253 form, in UTF-8 and escaped: `CN=vault.example.com,O=Example`.
-  /// If that is empty, its first alternative name.
+  /// For an empty subject, the first alternative name.
   package let subject: String
   package let issuer: String
   /// The last common name of the subject, or else its first alternative name.
@@ -34,12 +34,12 @@ package struct CertificateFacts: Hashable, Sendable {
     key = unsafe Self.publicKey(of: certificate).map { unsafe Self.keyName($0) } ?? "unknown"
   }
 
-  /// Those of the leaf in a chain's file; nil if it has none.
+  /// The facts of the leaf in a chain file; nil if the file has no usable certificate.
   package static func ofLeaf(in bytes: [UInt8]) -> CertificateFacts? {
     CertificateChain(leafFirstIn: bytes)?.leaf.facts
   }
 
-  /// Such as `ECDSA` or `RSA`. A server has one certificate for each.
+  /// Such as `ECDSA` or `RSA`. A server has at most one certificate per key type.
   package var keyType: String { String(key.prefix { $0 != " " }) }
 
   /// From this Unix time on, at most a sixth of its lifetime is left.
@@ -77,14 +77,16 @@ package struct CertificateFacts: Hashable, Sendable {
     }
   }
 
-  /// Without its type. OpenSSL does not escape these names, so only a printable one is returned.
+  /// The first printable alternative name, without a prefix such as `DNS:`. Others are skipped,
+  /// because OpenSSL does not escape these names.
   private static func firstAlternativeName(of certificate: OpaquePointer) -> String? {
     let names = unsafe alternativeNames(of: certificate)
     let printable = names.first { $0.utf8.allSatisfy { (0x20...0x7E).contains($0) } }
     return printable.map { String($0.drop { $0 != ":" }.dropFirst()) }
   }
 
-  /// What `print` writes to a BIO, which it must not keep; empty if it returns false.
+  /// The text that `print` writes to a BIO; empty if `print` returns false. It must not keep the
+  /// BIO.
   static func printed(by print: (OpaquePointer) -> Bool) -> String {
     guard let bio = unsafe BIO_new(BIO_s_mem()) else { return "" }
     // This function owns the BIO. Its memory is valid until the BIO is freed.
@@ -116,7 +118,7 @@ package struct CertificateFacts: Hashable, Sendable {
 
   /// The bytes of an ASN.1 integer or string in upper-case hexadecimal digits.
   static func hexadecimal(_ integer: copenssl_asn1_string?) -> String {
-    // It has `length` bytes; those of an integer are most significant first, without leading zeros.
+    // The value owns `length` bytes. An integer is big-endian, without leading zeros.
     let bytes = unsafe UnsafeBufferPointer(
       start: ASN1_STRING_get0_data(integer), count: Int(ASN1_STRING_length(integer)))
     return unsafe Sys.hexadecimal(bytes).uppercased()

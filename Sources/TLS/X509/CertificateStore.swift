@@ -45,7 +45,7 @@ final class CertificateStore: @unchecked Sendable {
 struct VerificationError: Error, CustomStringConvertible {
   /// `X509_V_ERR_…`.
   let code: Int32
-  /// Of the certificate at fault, if that is known.
+  /// The subject of the certificate at fault; nil if unknown.
   var subject: String?
 
   var description: String { verificationText(of: Int(code)) }
@@ -104,7 +104,8 @@ final class StoreContext {
 
   /// Returns the verified chain, leaf first. Leaves OpenSSL's error queue as it was.
   ///
-  /// - Parameter now: Unix time; nil with `X509_V_FLAG_NO_CHECK_TIME`, which a time would override.
+  /// - Parameter now: Unix time; pass nil if the store has `X509_V_FLAG_NO_CHECK_TIME`, because a
+  ///   time would override that flag.
   func verify(at now: Int64?) throws(VerificationError) -> [Certificate] {
     ERR_set_mark()
     defer { ERR_pop_to_mark() }

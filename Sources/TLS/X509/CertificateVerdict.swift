@@ -1,39 +1,43 @@
 import COpenSSL
 
-/// What clients will make of a server's chain. The start, the reload, the checks and the status page
-/// all use this one verdict.
+/// Predicts whether clients will accept a server's chain. The start, the reload, the commands and
+/// the status page all use this one verdict.
 ///
 /// The clients' trust anchors are unknown here. So the path is verified as far as the file has it,
-/// by OpenSSL and by Go's rules. It must not have lost a link, or the system's trust, that the previous
-/// chain had.
+/// by OpenSSL and by Go's rules. Unless a replacement leads to a known root, it must also keep the
+/// previous chain's links to its issuers, and stay trusted by the system's CAs.
 ///
-/// The verdict is known to differ from that of clients in these cases:
+/// Clients reject these chains, although the redirector may accept them:
 ///
-/// - Accepted, but clients reject it: a CA that they do not trust, in a reload or the hook; or a CA
-///   with the previous CA's name, unless `--vault-cacert` has the previous root.
-/// - At most a warning, but clients reject it: a chain from a new private CA that ends before its
-///   root, or any such chain at a start.
-/// - A warning and an expiry alarm, but clients reject it: the same with an expired intermediate
-///   above the leaf's own.
-/// - Refused, but clients with that root accept it: a private root's cross-certificate is dropped
-///   while it is valid, or breaks a rule. One that is kept after its expiry raises an alarm.
-/// - Refused, but clients with that root accept it: a public root that is newer than this host's
-///   `ca-certificates` package.
-/// - Refused, but curl accepts it, unlike Go: a leaf with only a common name.
-/// - Accepted, but Python 3.13 rejects it: a root that fails strict mode and is not in the file.
+/// - In a reload or the hook, a chain from a CA that clients do not trust.
+/// - A chain from a new CA with the previous CA's name, unless `--vault-cacert` has the previous
+///   root.
+/// - A chain that lacks an intermediate, if it is from a new private CA or is loaded at a start. It
+///   gets at most a warning.
+/// - In the same two cases, a chain with an expired intermediate above the leaf's issuer. It gets a
+///   warning and an expiry alert.
+/// - For Python 3.13, a chain whose root fails strict mode and is not in the file.
+///
+/// The verdict rejects these chains, although some clients accept them:
+///
+/// - A private root's cross-certificate is dropped while it is valid, or breaks a rule. Clients
+///   with that root accept the chain. Keeping an expired cross-certificate raises an alert.
+/// - The public root is newer than this host's `ca-certificates` package.
+/// - The leaf has only a common name, which curl accepts and Go does not.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
   package struct Rejection: Equatable, Sendable {
     package enum Cause: Equatable, Sendable {
       case leafValidity, intermediateValidity, missingIntermediate
       case noSubjectAlternativeName
-      /// A fault of a CA does not excuse the same one in a new leaf.
+      /// The chain breaks a rule of Go's. `isLeaf` keeps a fault of the current CA from excusing
+      /// the same fault in a new leaf.
       case go(GoRule, isLeaf: Bool)
-      /// Only as a replacement: the system's CAs verify the previous chain, but not this one.
+      /// The system's CAs verify the previous chain, but not the new one.
       case lostSystemTrust
-      /// Only as a replacement: the file has its root, but no longer that root's cross-certificate.
+      /// The new file has its root, but has dropped that root's cross-certificate.
       case lostCrossCertificate
-      /// With OpenSSL's `X509_V_ERR_…`.
+      /// OpenSSL rejects the path with this `X509_V_ERR_…`.
       case verification(Int32)
       case tooLarge
     }
@@ -105,7 +109,7 @@ package struct CertificateVerdict: Sendable {
     checkLinks(since: previous)
     checkDates()
     let go = GoVerdict(chain, at: now)
-    // These explain better than OpenSSL why a certificate is invalid.
+    // Go's faults come first, because they explain an invalid certificate better than OpenSSL.
     reject(go.fileFaults)
     verify()
     let clientsPath = pathOfClients(go)
@@ -134,18 +138,20 @@ package struct CertificateVerdict: Sendable {
 
   private var reachesKnownRoot: Bool { roots.verify(chain, at: now) != nil }
 
-  /// Clients stop at the first root that they know, and take the first valid issuer that they are
-  /// sent. So this is the path that OpenSSL builds to a known root, or else the file's own path.
+  /// The path that clients probably use: the one that OpenSSL builds to a known root, or else the
+  /// file's own. Clients take the first valid issuer that they are sent, and stop at the first root
+  /// that they know.
   private func pathOfClients(_ go: GoVerdict) -> CertificationPath {
     guard needsKnownRoots(go), let verified = roots.verify(chain, at: now) else { return path }
     return CertificationPath(verified: verified)
   }
 
-  /// Reading the system's CAs is slow, and would not change the verdict on an ordinary chain.
+  /// Whether the known roots could change the verdict. Reading the system's CAs is slow, so an
+  /// ordinary chain is judged without them.
   private func needsKnownRoots(_ go: GoVerdict) -> Bool {
-    // OpenSSL's strict checks and a comparison of names need a path of two or more.
+    // OpenSSL's strict checks and the comparison of issuer names need the leaf's issuer.
     let isLeafAlone = path.certificates.count == 1 && !path.top.isSelfSigned
-    // Of two issues of a CA, OpenSSL takes the first, which may be the weak one.
+    // If a CA has two certificates, OpenSSL takes the first, even if its signature is weak.
     let hasOddSignature = chain.certificates.contains {
       !$0.isSelfSigned && CertificateFields($0)?.hasAllowedSignature == false
     }
@@ -171,9 +177,11 @@ package struct CertificateVerdict: Sendable {
     warnings.append(.notStrictlyValid(path: file, subject: subject, reason: "\(error)"))
   }
 
-  /// Call it last: any other rejection explains better why a chain is not verified.
+  /// Rejects the chain if it reaches no known root, although the system's CAs verify `previous`.
+  /// Call it last, because any other rejection explains the failure better.
   private mutating func checkSystemTrust(since previous: CertificateChain) {
-    // The usual renewal ends in the same certificate, which saves reading the system's CAs.
+    // A usual renewal has the same top certificate. Test that first, to avoid reading the system's
+    // CAs.
     guard rejections.isEmpty, !path.top.isSame(as: CertificationPath(in: previous, at: now).top),
       roots.systemOnly.verify(previous, at: now) != nil, !reachesKnownRoot
     else { return }
@@ -195,21 +203,21 @@ package struct CertificateVerdict: Sendable {
         )
       }
     } else if severalLeaves == nil, let warning = chain.brokenLink(path: file) {
-      // A second leaf always breaks the order, so that says nothing about the rest.
+      // With a second leaf the order is always broken, so a warning about it would add nothing.
       warnings.append(warning)
     }
   }
 
   private func hasLostLink(since previous: CertificateChain) -> Bool {
-    // Above a root, that is a cross-certificate.
+    // The link is an intermediate, or a cross-certificate if the top is a root.
     func hasLinkAboveTop(_ chain: CertificateChain) -> Bool {
       chain.issuers(of: path.top).contains { !$0.isSelfSigned && $0.isValid(at: now) }
     }
     return hasLinkAboveTop(previous) && !hasLinkAboveTop(chain)
   }
 
-  /// The leaf's issuer is new. An intermediate in the file shows that one is needed, but it has not
-  /// signed the leaf.
+  /// Whether the leaf has a new issuer, but the file has some other intermediate, such as the old
+  /// CA's. False if the previous chain lacked its own leaf's issuer too.
   private func hasWrongIntermediate(since previous: CertificateChain) -> Bool {
     let isIssuerUnknown = [chain, previous].allSatisfy { $0.issuers(of: chain.leaf).isEmpty }
     let hasIntermediate = chain.certificates.dropFirst().contains { !$0.isSelfSigned }
@@ -217,8 +225,9 @@ package struct CertificateVerdict: Sendable {
     return isIssuerUnknown && hasIntermediate && wasComplete
   }
 
-  /// An invalid issuer further up may be a cross-certificate that clients no longer need. That of
-  /// the leaf itself almost never is.
+  /// Rejects the chain if the leaf, or the intermediate that it needs next, is expired or not valid
+  /// yet. A spare gets only a warning. So does a higher issuer, which may be a cross-certificate
+  /// that clients no longer need.
   private mutating func checkDates() {
     let needed = chain.neededByClients(at: now, roots: roots)
     for certificate in chain.certificates {

@@ -28,23 +28,25 @@ struct CertificationPath {
   /// A path that OpenSSL has built, with the leaf first.
   init(verified certificates: [Certificate]) { self.certificates = certificates }
 
-  /// A root before its cross-certificate, and a reissue before the certificate that it replaces.
+  /// Prefers a root to its cross-certificate, and then the certificate that expires last.
   private static func best(of issuers: [Certificate]) -> Certificate? {
     let roots = issuers.filter(\.isSelfSigned)
     return (roots.isEmpty ? issuers : roots).max { $0.facts.notAfter < $1.facts.notAfter }
   }
 
-  /// Has OpenSSL verify the path for a TLS server, with `top` as the trust anchor. It leaves out the
-  /// leaf's dates, because OpenSSL reports only its first error, and waiting can cure that one.
+  /// Has OpenSSL verify the path for a TLS server, with `top` as the trust anchor. Dates are
+  /// ignored: OpenSSL reports only its first error, so a leaf that is not valid yet would hide a
+  /// permanent fault.
   ///
-  /// - Parameter isStrict: also require what RFC 5280 asks of issuers, as Python does since 3.13,
-  ///   and that no signature is weak.
+  /// - Parameter isStrict: also reject weak signatures, and enforce RFC 5280's rules for issuers,
+  ///   as Python does since 3.13.
   /// - Returns: nil if the path is valid.
   func verificationError(isStrict: Bool = false) -> VerificationError? {
     if let invalid = certificates.first(where: \.hasInvalidExtension) {
       return VerificationError(code: X509_V_ERR_INVALID_EXTENSION, subject: invalid.facts.subject)
     }
-    // OpenSSL asks less of an anchor, which this one is not for clients.
+    // OpenSSL is lenient with a trust anchor. But clients see this `top` as an intermediate, so it
+    // must be a CA.
     if certificates.count > 1, !top.isSelfSigned, !top.isAuthority {
       return VerificationError(code: X509_V_ERR_INVALID_CA, subject: top.facts.subject)
     }

@@ -27,7 +27,7 @@ enum HostName: Equatable, CustomStringConvertible {
     }
   }
 
-  /// Whether a renewal with this name loses no client that has used `old`.
+  /// Whether this name can replace `old` in a renewal without locking out clients.
   func replaces(_ old: HostName) -> Bool { self == old || isWildcard(for: old) || corrects(old) }
 
   func isWildcard(for other: HostName) -> Bool {

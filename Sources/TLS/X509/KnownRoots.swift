@@ -1,12 +1,13 @@
 /// The roots that this host trusts: the system's, and those among the CAs of the Vault nodes. They
 /// are the best evidence of what clients trust.
 struct KnownRoots {
-  /// Those of the nodes. Their intermediates do not count: clients that have only the root need them.
+  /// The nodes' CAs, if configured. Only their roots count, because clients may lack the
+  /// intermediates.
   let authorities: ServerAuthorities?
-  /// Nil for OpenSSL's default file and directory.
+  /// The system's roots. Nil means OpenSSL's default file and directory.
   var system: [Certificate]?
 
-  /// The system's alone: every client is likely to have those.
+  /// The system's roots without the nodes' CAs. Every client is likely to have these roots.
   var systemOnly: KnownRoots { KnownRoots(authorities: nil, system: system) }
 
   /// The path from the leaf to one of these roots; nil if there is none. It reads all of the
@@ -26,8 +27,8 @@ struct KnownRoots {
     }
   }
 
-  /// Whether the chain leads to a root among the nodes' CAs. It tries one root at a time: of two
-  /// namesakes, OpenSSL may try only the first.
+  /// Whether the chain leads to a root among the nodes' CAs. Each root is tried alone, because
+  /// OpenSSL may try only the first of two roots with the same name.
   func nodesTrust(_ chain: CertificateChain, at now: Int64) -> Bool {
     (authorities?.roots ?? []).contains { root in
       KnownRoots(authorities: nil, system: [root]).verify(chain, at: now) != nil

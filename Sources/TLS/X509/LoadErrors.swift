@@ -1,9 +1,9 @@
-/// Why no process could load a pair, whatever its policy: an error for each damaged file, or else one
-/// for a key that is another certificate's.
+/// The errors that keep a pair from loading under any TLS policy: one for each damaged file, or
+/// else one for a key that does not match the certificate.
 ///
 /// - Parameters:
 ///   - chain: nil for a missing file, which gives no error.
-///   - key: the same.
+///   - key: likewise nil for a missing file.
 package func loadErrors(chain: NamedBytes?, key: NamedBytes?) -> [TLSError] {
   func errors(of load: () throws(TLSError) -> Void) -> [TLSError] {
     do { try load() } catch { return [error] }
@@ -27,7 +27,7 @@ package func loadErrors(chain: NamedBytes?, key: NamedBytes?) -> [TLSError] {
   return fileErrors.isEmpty ? pairErrors : fileErrors
 }
 
-/// The same for a file of CAs.
+/// The error that keeps a CA file from loading, if any.
 package func loadErrors(authorities file: NamedBytes, verifiesClients: Bool) -> [TLSError] {
   do { _ = try PEMFile(file).certificates(skipsMisplaced: !verifiesClients) } catch {
     return [error]

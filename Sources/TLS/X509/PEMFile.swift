@@ -18,7 +18,7 @@ struct PEMFile {
 
   let path: String
   let items: [PEMItem]
-  /// As stat(2) has it. Text that comes from no file counts as private.
+  /// The file's mode, from stat(2). Text that comes from no file counts as private.
   private(set) var mode: UInt32 = 0o600
 
   /// - Throws: `.file`, `.unusable`, or `.empty` for a file of white space only.
@@ -73,7 +73,8 @@ struct PEMFile {
 
   /// All certificates, in the order of the file. A `TRUSTED CERTIFICATE` keeps its trust settings.
   ///
-  /// - Parameter skipsMisplaced: text before a BEGIN line is a warning instead of an error.
+  /// - Parameter skipsMisplaced: skip a block that has text before its BEGIN line, instead of
+  ///   throwing, if the file has another certificate.
   func certificates(skipsMisplaced: Bool = false) throws(TLSError) -> CertificateChain {
     var found: [Certificate] = []
     for item in try items(of: .certificate, skipsMisplaced: skipsMisplaced) {
@@ -108,8 +109,8 @@ struct PEMFile {
 
   /// The first private key of the file.
   ///
-  /// - Parameter leaf: its type of key is tried first. Without a type, OpenSSL 3.0 compares all its
-  ///   decoders with all types, which takes longer than a handshake.
+  /// - Parameter leaf: the decoder tries this certificate's key type first. Without that hint,
+  ///   OpenSSL 3.0 tries every decoder with every type, which takes longer than a handshake.
   /// - Throws: `.encryptedKey`, `.notPEM` or `.damaged`.
   func privateKey(for leaf: Certificate? = nil) throws(TLSError) -> PrivateKey {
     let item = try items(of: .privateKey, skipsMisplaced: true)[0]
@@ -127,7 +128,7 @@ struct PEMFile {
   func skipped(reading kinds: [Kind]) -> [TLSWarning] {
     var unread = Set(kinds)
     let skipped = items.filter { item in
-      // `openssl ecparam -genkey` writes the curve before the key, which names it again.
+      // `openssl ecparam -genkey` writes this block. It is redundant: the key names its curve too.
       if item.label == "EC PARAMETERS" { return false }
       guard let kind = item.kind, !item.isMisplaced else { return true }
       return kind == .privateKey ? unread.remove(kind) == nil : !unread.contains(kind)
@@ -137,7 +138,7 @@ struct PEMFile {
     }
   }
 
-  /// At least one item.
+  /// The items of `kind`. Throws if there are none.
   private func items(of kind: Kind, skipsMisplaced: Bool) throws(TLSError) -> [PEMItem] {
     let all = items.filter { $0.kind == kind }
     let placed = all.filter { !$0.isMisplaced }
@@ -167,7 +168,7 @@ struct PEMFile {
 }
 
 extension PEMItem {
-  /// Nil for what this program never reads.
+  /// Nil for an item that this program never reads, such as a CSR.
   var kind: PEMFile.Kind? {
     switch label {
     case "CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE": .certificate
@@ -199,8 +200,8 @@ extension PEMItem {
 }
 
 extension TLSWarning {
-  /// For a file with a secret: a warning if every user can read or change it. The advice reads the
-  /// host's groups, so ask only where the warning is shown.
+  /// For a file with a secret: a warning if every user can read or change it. Building the advice
+  /// looks up the host's groups, so call this only to show the warning.
   static func worldAccess(to path: String, mode: UInt32) -> TLSWarning? {
     if mode & 0o006 == 0 { return nil }
     return .worldAccessibleSecret(path: path, mode: mode, advice: restrictionAdvice(for: path))
@@ -214,7 +215,8 @@ extension Span<UInt8> {
 }
 
 extension FileContents {
-  /// Lets `body` read the file's own bytes, which are wiped, unless they are UTF-16.
+  /// Calls `body` with the text in UTF-8. A UTF-16 file is converted into a copy that is not wiped.
+  /// Any other file is read from its own buffer, which is wiped.
   func withUTF8<Result>(_ body: (Span<UInt8>) throws(TLSError) -> Result) throws(TLSError) -> Result
   {
     guard let text = utf16Text else { return try withBytes(body) }

@@ -21,13 +21,13 @@ struct PEMItem {
   let content: Content
 }
 
-/// The bytes of an object that may be a key.
+/// The bytes of a DER object. They are wiped after use, because the object may be a key.
 final class DERBytes {
   private let bytes: SecretBytes
 
   init(_ bytes: consuming SecretBytes) { self.bytes = bytes }
 
-  /// The copy is not wiped, so this is not for a key.
+  /// A copy that is not wiped. Do not use it for a key.
   var copiedBytes: [UInt8] { bytes.withBytes { der in der.indices.map { der[$0] } } }
 
   var hasTrailingData: Bool {
@@ -54,22 +54,24 @@ final class DERBytes {
 /// Splits a file into items, and drops only comments and explanatory text (RFC 7468 §5.2).
 ///
 /// OpenSSL's own reader needs each boundary on a line of its own, and silently skips a block whose
-/// boundary is not. This one accepts white space anywhere (RFC 7468 §3, "lax"), and the brackets
-/// and quotes in which `vault read -field` and `jq` print lists.
+/// boundary is not. This scanner accepts white space anywhere (RFC 7468 §3, "lax"), and the
+/// brackets and quotes in which `vault read -field` and `jq` print lists.
 struct PEMScanner {
   /// Scanning stops above this number of items, which no valid file reaches.
   static let itemsMax = 16_384
-  /// This many base64 characters in a row, however they are wrapped, are data: a full line of PEM
-  /// (RFC 7468 §2). Hexadecimal digits are not, because explanatory text has fingerprints.
+  /// Outside a block, a run of this many base64 characters is reported as stray data, even if it is
+  /// wrapped. That is a full line of PEM (RFC 7468 §2). A run of only hexadecimal digits is
+  /// ignored, because explanatory text has fingerprints.
   private static let dataBytesMin = 64
 
-  /// What the current line has before the current position, since the last block.
+  /// What precedes the scan position on its line, after any END line: nothing, `#`, `#` and text,
+  /// or other text.
   private enum Prefix { case blank, hash, comment, text }
 
   private(set) var items: [PEMItem] = []
   private var line = 1
   private var prefix = Prefix.blank
-  /// Data up to the next boundary is commented out, or already reported.
+  /// True while the data up to the next BEGIN or END line is commented out, or already reported.
   private var isAccountedFor = false
 
   /// Scans DER objects, and any text after them.
@@ -160,7 +162,7 @@ struct PEMScanner {
     }
     let start = index + "-----BEGIN \(label)-----".utf8.count
     func item(_ content: PEMItem.Content) -> PEMItem {
-      // AD CS labels its certnew.p7b as a certificate.
+      // Microsoft's CA (AD CS) labels its PKCS#7 file, certnew.p7b, as a certificate.
       if label == "CERTIFICATE", case .der(let der) = content, der.isPKCS7 {
         return PEMItem(label: "PKCS7", line: line, content: content)
       }
@@ -204,21 +206,21 @@ struct PEMScanner {
 }
 
 extension Span<UInt8> {
-  /// Of UTF-8's mark, which `cat` also leaves in the middle of a file; 0 if there is none.
+  /// The length of UTF-8's byte order mark at `index`, or 0. `cat` can leave one in mid-file.
   func byteOrderMarkLength(at index: Int) -> Int {
     index < count && self[index] == 0xEF && has("\u{FEFF}", at: index) ? 3 : 0
   }
 
   var isBinaryFormat: Bool { beginsWithDER || isJavaKeystore }
 
-  /// By the magic numbers of JKS and JCEKS.
+  /// Whether the bytes begin with the magic number of JKS or JCEKS.
   fileprivate var isJavaKeystore: Bool {
     count >= 4
       && [[0xFE, 0xED, 0xFE, 0xED], [0xCE, 0xCE, 0xCE, 0xCE]].contains((0..<4).map { self[$0] })
   }
 
-  /// Whether this is a SEQUENCE that no text begins like: its length has the long form, or it
-  /// begins with an INTEGER, as short keys do.
+  /// Whether the bytes begin with a DER SEQUENCE. Its tag is also the character "0". So to rule out
+  /// text, the length must have the long form, or an INTEGER must follow, as in short keys.
   fileprivate var beginsWithDER: Bool {
     count > 2 && self[0] == 0x30 && ((0x80...0x84).contains(self[1]) || self[2] == 0x02)
   }
@@ -269,7 +271,8 @@ extension Span<UInt8> {
     return inner == [integer, sequence, sequence, 0xA0] ? "CERTIFICATE REQUEST" : "CERTIFICATE"
   }
 
-  /// The label from `start` to the five dashes. It is short and printable, for use in messages.
+  /// The label from `start` to the five dashes. Nil unless it is short and printable, because
+  /// messages show it.
   fileprivate func label(at start: Int) -> String? {
     var label = ""
     for index in start..<start + 40 where index < count {
@@ -289,8 +292,8 @@ extension Span<UInt8> {
     return true
   }
 
-  /// The first index of `text`, which must not be empty. With memchr(3), because a CRL can have
-  /// 64 MiB.
+  /// The first index of `text`, which must not be empty. It uses memchr(3) for speed, because a CRL
+  /// can have 64 MiB.
   func find(_ text: String, from start: Int = 0) -> Int? {
     var index = start
     while index < count {

@@ -1,51 +1,54 @@
-/// Whether a new pair replaces the live one. Every caller gets its decision here.
+/// Decides whether a new pair replaces the current one, for the daemon and for the commands.
 ///
-/// A person can correct any fault. Where nobody watches, a false refusal lets the live certificate
-/// expire, so only a pair that is worse is refused.
+/// A command that an operator runs is strict, because the operator can correct the fault. An
+/// unattended caller rejects only a pair that is worse than the current one, because a mistaken
+/// rejection lets the current certificate expire. The numbers below are exit codes.
 ///
-/// | The new pair | Command, set-up | Reload, hook, AWS module | Following |
+/// | The new pair | Install or setup command | Reload, hook, AWS module | Sync |
 /// |---|---|---|---|
-/// | shares no name | 65 | skip (the hook exits with 0) | refuse |
-/// | lacks some names | 65 | install, with a warning | refuse until the last day |
-/// | is rejected by clients | 69 | refuse, unless the live pair has that fault | the same |
-/// | loses the system's trust | 69 | refuse until the last sixth | refuse until the last day |
-/// | ends at an unknown CA | 69 | install | refuse until the last day |
-/// | loses a needed clientAuth | 69 | refuse, but a reload installs | refuse |
-/// | is older | 0; see `Caller.setupCommand` | install | refuse, unless live came from this source |
-/// | is valid within an hour | 69 | wait | refuse until then |
+/// | shares no name | 65 | skip (the hook exits with 0) | reject |
+/// | lacks some names | 65 | install, with a warning | reject until the last day |
+/// | is rejected by clients | 69 | reject a new fault | reject a new fault |
+/// | loses the system's trust | 69 | reject until the last sixth | reject until the last day |
+/// | ends at an unknown CA | 69 | install | reject until the last day |
+/// | loses a needed clientAuth | 69 | reject, but a reload installs | reject |
+/// | is older | usually 0 | install | reject, unless `isCurrentFromSource` |
+/// | is valid within an hour | 69 | wait | reject until then |
 ///
-/// The last sixth and the last day are those of the live leaf's lifetime, and the last day is at
-/// most a sixth. Once that leaf has expired, the last two columns object only to a pair that shares
-/// no name or, for following, is older. To wait, the hook installs the pair and the daemon serves
-/// it once it is valid. An earlier restart would serve it too early, so the AWS module keeps the
-/// old pair instead. A pair that cannot be loaded never gets here: the commands exit with 64, 66 or
-/// 78.
+/// - The last sixth and the last day refer to the current leaf's lifetime. The last day never
+///   begins before the last sixth.
+/// - Once the current leaf has expired, an unattended caller objects only to a pair that shares no
+///   name. A sync also still objects to an older pair.
+/// - To wait, the hook installs the pair, and the daemon serves it once it is valid. A restart
+///   would serve it too early, so the AWS module keeps the old pair instead.
+/// - A pair that cannot be loaded never gets here: the commands exit with 64, 66 or 78.
 package struct PairDecision: Sendable {
   package enum Caller: Equatable, Sendable {
     /// The daemon, for files that are already in place.
     case reload
     /// A renewal tool's hook, or a script that goes by `--check-replacement`.
     case hook
-    /// For set-up's source, whose path another program may have come to use.
+    /// A sync of a source file. Another program may have reused that file's path.
     ///
-    /// - Parameter isCurrentFromSource: an older pair in the source is then the operator's undo.
+    /// - Parameter isCurrentFromSource: the current pair was copied from this source file. An older
+    ///   pair there then means that the operator is undoing a renewal.
     case sync(isCurrentFromSource: Bool)
     case command(isForced: Bool)
-    /// - Parameter hasRecord: without a record of an earlier copy, only the dates show whether the
-    ///   live pair is a renewal of the given one.
+    /// - Parameter hasRecord: whether an earlier copy is recorded. If not, an older pair is
+    ///   skipped, because the current pair may be its renewal.
     case setupCommand(hasRecord: Bool)
   }
 
   package enum Action: Equatable, Sendable {
     case install
-    /// It is acceptable from this Unix time on. Until then, the live pair is the better one to serve.
+    /// The new pair is acceptable from this Unix time on. Until then, serve the current pair.
     case wait(until: Int64)
-    /// It is not meant to replace the live pair.
+    /// The new pair is not meant to replace the current one.
     case skip
     case reject
   }
 
-  /// Far more than the clocks of a CA and of this host should differ by.
+  /// The longest wait for a certificate to become valid. It far exceeds any normal clock skew.
   private static let waitSecondsMax: Int64 = 3600
 
   package let action: Action
@@ -53,7 +56,7 @@ package struct PairDecision: Sendable {
   package let objections: [PairFault]
   /// The faults that this caller accepts.
   package let tolerated: [PairFault]
-  /// What else is worth knowing about the new chain.
+  /// Warnings about the new chain that are not faults.
   package let warnings: [TLSWarning]
 
   /// - Parameter now: Unix time.
@@ -82,15 +85,16 @@ package struct PairDecision: Sendable {
   }
 }
 
-/// Which faults count for one caller, beside one live pair.
+/// Decides which faults of a new pair a caller objects to, given the current pair.
 private struct Rules {
   private static let day: Int64 = 86_400
 
   private let caller: PairDecision.Caller
-  /// No client accepts the live pair, so nothing is worse than keeping it.
+  /// Clients reject the current leaf for its dates, or there is none. Almost any new pair is
+  /// better.
   private var isCurrentUseless = true
-  /// The live leaf is about to expire, so a doubt about the new CA or a dropped name must not stop
-  /// its renewal.
+  /// The current leaf is about to expire, so a doubt about the new CA or a dropped name must not
+  /// stop its renewal.
   private var isUrgent = true
   private var currentRejections: [CertificateVerdict.Rejection.Cause] = []
 
@@ -102,7 +106,8 @@ private struct Rules {
       current, file: replacement.file, replacing: nil, roots: replacement.roots, now: now)
     currentRejections = verdict.rejections.map(\.cause).filter { $0 != .leafValidity }
     if isSync {
-      // It tries again each minute, and its refusal raises an alert, so its waivers can wait.
+      // A sync can stay strict for longer, because it retries each minute, and its rejection raises
+      // an alert.
       isCurrentUseless = now > leaf.notAfter
       isUrgent = now >= max(leaf.lastSixthStart, leaf.notAfter - Self.day)
     } else {
@@ -123,22 +128,25 @@ private struct Rules {
   func objects(to fault: PairFault) -> Bool {
     if caller == .command(isForced: true) { return false }
     switch fault {
-    // Even beside an expired leaf: once it was live, the real renewal would share no name with it.
+    // Object even if the current leaf has expired. Once an unrelated pair is installed, the real
+    // renewal would share no name with it, and so not be installed.
     case .noSharedName: return true
     case .older:
       return [.sync(isCurrentFromSource: false), .setupCommand(hasRecord: false)].contains(caller)
     case _ where isAttended: return true
     case _ where isCurrentUseless: return false
-    // This host may just lack a new public root.
+    // Tolerated when urgent, because this host may just lack a new public root.
     case .rejected(let rejection) where rejection.cause == .lostSystemTrust: return !isUrgent
     case .rejected(let rejection): return !currentRejections.contains(rejection.cause)
     case .lostNames, .otherAuthority: return isSync && !isUrgent
-    // Outbound connections read the files themselves, so a reload's refusal would protect nothing.
+    // Outbound connections read the files themselves, so rejecting the pair in a reload would not
+    // keep it from them.
     case .lostClientAuth: return caller != .reload
     }
   }
 
-  /// Whether this objection means that the pair is no mistake, but meant for something else.
+  /// Whether this objection skips the pair instead of rejecting it, because the pair is not meant
+  /// to replace the current one.
   func skips(_ fault: PairFault) -> Bool {
     switch fault {
     case .noSharedName: !isAttended

@@ -2,8 +2,8 @@ import COpenSSL
 
 /// A private key. OpenSSL wipes it when the last reference is released.
 ///
-/// `@unchecked` is safe because nothing changes a key after it is parsed but OpenSSL's caches in
-/// it, which OpenSSL locks. OpenSSL counts its references atomically.
+/// `@unchecked` is safe because only OpenSSL's caches inside a parsed key change, and OpenSSL locks
+/// them. OpenSSL counts its references atomically.
 @safe
 final class PrivateKey: @unchecked Sendable {
   /// Valid as long as this object exists.

@@ -15,7 +15,7 @@ package func containsPrivateKey(_ bytes: [UInt8]) -> Bool {
   return file.items.contains { $0.kind == .privateKey }
 }
 
-/// What a service asks of the pair in one of its slots.
+/// The service's requirements for the pair in one certificate slot.
 package struct PairRequirements: Sendable {
   package var policy: TLSPolicy
   package var knownRoots: ServerAuthorities?
@@ -32,26 +32,27 @@ package struct PairRequirements: Sendable {
   }
 }
 
-/// A new chain beside the live one: what a `PairDecision` is about.
+/// A new chain and the current chain that it would replace: the input of `PairDecision`.
 package struct Replacement: Sendable {
   let new: CertificateChain
   /// Where the new chain is from, for messages.
   let file: String
-  /// Nil if the live file is missing, or has no usable certificate.
+  /// Nil if the current chain's file is missing, or has no usable certificate.
   let current: CertificateChain?
   let roots: KnownRoots
   var isClientCertificate = false
 
   package var hasCurrentChain: Bool { current != nil }
 
-  /// The live leaf's names whose clients would reject the new leaf.
+  /// The current leaf's names whose clients would reject the new leaf.
   package var lostNames: [String] {
     current.map { new.leaf.namesLost(since: $0.leaf).map(\.description) } ?? []
   }
 }
 
 extension Replacement {
-  /// For a caller that installs these bytes afterwards, and so must not have them read twice.
+  /// Loads a pair from bytes instead of paths, so that the caller installs exactly what was
+  /// checked.
   ///
   /// - Parameter current: nil if there is no such file.
   /// - Throws: why the service could not start with the pair.
@@ -67,7 +68,7 @@ extension Replacement {
     isClientCertificate = service.isClientCertificate
   }
 
-  /// For a chain whose key may never be used. Nil unless both files have a certificate.
+  /// Compares two chains without loading a key. Nil unless both files have a certificate.
   package init?(chain: NamedBytes, replacing current: [UInt8]) {
     guard let new = CertificateChain(leafFirstIn: chain.bytes),
       let current = CertificateChain(leafFirstIn: current)

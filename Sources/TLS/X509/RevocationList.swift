@@ -39,14 +39,14 @@ final class RevocationList: @unchecked Sendable {
   /// is added.
   static let countMax = 1024
 
-  /// Locked while CRLs are decoded, because the functions of a decoded CRL depend on a setting of
-  /// the whole process at that moment.
+  /// Locked while CRLs are decoded, because each gets OpenSSL's process-wide default method, which
+  /// `indexed` swaps temporarily.
   static let decoding = Mutex(())
 
   private let crl: CRL
   /// Valid as long as this object.
   var pointer: OpaquePointer { unsafe crl.pointer }
-  /// Keeps the keys alive that `signers` point to.
+  /// Retains the CAs whose keys `signers` points to.
   private let authorities: CertificateChain
   private let signers: [OpaquePointer]
   /// The issuer's name in RFC 2253 form.
@@ -122,8 +122,7 @@ final class RevocationList: @unchecked Sendable {
       && X509_CRL_get0_by_cert(pointer, &entry, certificate.pointer) != 0
   }
 
-  /// Of the CRLs that replace each other, only the newest one, in the order of the file. The
-  /// others need no renewal.
+  /// The newest CRL of each `series`, in the order of the file. The older ones need no renewal.
   static func newest(of lists: [RevocationList]) -> [RevocationList] {
     var newest: [[String]: RevocationList] = [:]
     for list in lists {
@@ -134,7 +133,8 @@ final class RevocationList: @unchecked Sendable {
   }
 
   /// Equal for CRLs that replace each other: one issuer has signed them with one key, for the same
-  /// part of its certificates (RFC 5280 §5.2.5). An unknown key is known by its identifier.
+  /// part of its certificates (RFC 5280 §5.2.5). If no configured CA has that key, the authority
+  /// key identifier stands for it.
   private var series: [String] {
     // Only the address of the key is used.
     let key = unsafe signers.first.map { "\(UInt(bitPattern: $0))" }
@@ -145,7 +145,7 @@ final class RevocationList: @unchecked Sendable {
   }
 
   /// Whether this is `other`, or a newer CRL from the same issuer, for the same part of its
-  /// certificates. Their keys are in different objects if one was loaded before a reload.
+  /// certificates. It cannot use `series`, because a key's address changes with each reload.
   func replaces(_ other: RevocationList) -> Bool {
     // Both CRLs are valid as long as their objects exist.
     if unsafe X509_CRL_match(pointer, other.pointer) == 0 { return true }
@@ -155,8 +155,8 @@ final class RevocationList: @unchecked Sendable {
       }
   }
 
-  /// Greater for a newer CRL: its date, then its number. The encoding of a number begins with its
-  /// length, so the texts are in the order of the numbers.
+  /// Greater for a newer CRL: its date, then its number. The numbers can be compared as text,
+  /// because DER puts the length first.
   private var recency: (Int64, String) { (lastUpdate, extensionValue(NID_crl_number)) }
 
   /// The encoded value of an extension in hexadecimal digits; empty if the CRL does not have it.
@@ -187,7 +187,7 @@ final class RevocationList: @unchecked Sendable {
 
   /// The functions that OpenSSL calls for an indexed CRL; nil if out of memory.
   ///
-  /// It is written here only. Afterwards OpenSSL only reads it, from any thread.
+  /// `nonisolated(unsafe)` is safe because OpenSSL only reads the method after this initialization.
   nonisolated(unsafe) private static let method: OpaquePointer? =
     unsafe X509_CRL_METHOD_new(nil, nil, find, isSigned)
 
@@ -203,8 +203,8 @@ final class RevocationList: @unchecked Sendable {
     defer { unsafe CRYPTO_free(bytes, #fileID, #line) }
     guard count > 0, let method = unsafe method else { return nil }
     var start = unsafe UnsafePointer(bytes)
-    // The caller has locked `decoding`. A CRL that another library decodes meanwhile has no object
-    // of this type, so `isSigned` returns 0 for it.
+    // The caller has locked `decoding`. If another library decodes a CRL meanwhile, that CRL gets
+    // `method` but no `RevocationList`, so `isSigned` returns 0 for it.
     unsafe X509_CRL_set_default_method(method)
     defer { X509_CRL_set_default_method(nil) }
     guard let copy = unsafe d2i_X509_CRL(nil, &start, Int(count)) else { return nil }

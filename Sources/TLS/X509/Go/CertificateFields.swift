@@ -5,15 +5,15 @@ struct CertificateFields {
   struct Extension {
     let identifier: DERValue
     let nid: Int32
-    /// Nil if the flag has its default.
+    /// The `critical` flag; nil if it is omitted, which means false.
     let criticality: DERValue?
-    /// Nil if it is not DER.
+    /// Nil if the extension's value is not DER.
     let value: DERValue?
 
     var isCritical: Bool { criticality.map { $0.content != [0] } ?? false }
   }
 
-  /// From 1 to 3, unless it is malformed.
+  /// The X.509 version, from 1 to 3, or 4 if it is malformed.
   let version: Int
   let serial: DERValue
   let signatureAlgorithm: DERValue
@@ -69,7 +69,7 @@ struct CertificateFields {
     return (list?.children ?? []).compactMap { $0[0] }.map(GeneralName.init)
   }
 
-  /// Nil unless the key is RSA. An exponent that does not fit is nil.
+  /// Nil unless the key is RSA. The exponent is nil if it is negative or too large for `Int`.
   var rsa: (bits: Int, exponent: Int?)? {
     guard keyType == NID_rsaEncryption, let numbers = DERValue(key), let modulus = numbers[0] else {
       return nil
@@ -85,7 +85,7 @@ struct CertificateFields {
     return keyParameters?.nid
   }
 
-  /// Whether it demands a stapled OCSP response (RFC 7633).
+  /// Whether the certificate demands a stapled OCSP response (RFC 7633).
   var mustStaple: Bool {
     self[NID_tlsfeature]?.children.contains { $0.integer == Int(TLSEXT_TYPE_status_request) }
       ?? false

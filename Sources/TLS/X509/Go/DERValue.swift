@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// An ASN.1 value with its tag, which OpenSSL's own types hide or normalise.
+/// An ASN.1 value exactly as it is encoded. OpenSSL's own types hide or normalise the tags.
 struct DERValue {
   /// The first octet of a value (X.690 §8.1.2).
   enum Tag {
@@ -12,20 +12,20 @@ struct DERValue {
     static let objectIdentifier: UInt8 = 0x06
     static let sequence: UInt8 = 0x30
 
-    /// `[number]` around other values.
+    /// The context-specific tag `[number]` of a value that contains other values.
     static func constructed(_ number: UInt8) -> UInt8 { 0xA0 | number }
   }
 
   private static let depthMax = 16
 
-  /// With the tag and the length.
+  /// The whole encoding: tag, length and content.
   let bytes: ArraySlice<UInt8>
   let content: ArraySlice<UInt8>
   /// Empty unless the value is constructed.
   private(set) var children: [DERValue] = []
 
   /// The value at the start of `input`; nil unless all its lengths are definite and minimal, as DER
-  /// requires. OpenSSL accepts others too.
+  /// requires. OpenSSL is more lenient.
   init?(_ input: ArraySlice<UInt8>, depth: Int = 0) {
     guard !input.isEmpty, depth < Self.depthMax else { return nil }
     var length = 0
@@ -92,6 +92,6 @@ struct DERValue {
     return content.reduce(0) { $0 << 8 | Int($1) }
   }
 
-  /// DER has one encoding each for true and for false.
+  /// Whether this is a boolean with an encoding that DER forbids: neither 0x00 nor 0xFF.
   var isLaxBoolean: Bool { tag == Tag.boolean && content != [0] && content != [0xFF] }
 }

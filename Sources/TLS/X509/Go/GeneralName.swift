@@ -44,7 +44,8 @@ enum GeneralName {
     }
   }
 
-  /// Below any name constraint, Go wants a domain in every name, whatever type is constrained.
+  /// Whether Go can check this name against name constraints. If a CA has a constraint of any type,
+  /// Go needs a valid domain in each email address, DNS name and URI.
   var canBeConstrained: Bool {
     switch self {
     case .email, .dns, .uri: domain != nil
@@ -52,8 +53,8 @@ enum GeneralName {
     }
   }
 
-  /// For Go, an excluded domain has its subdomains in every type of name, and it also excludes a
-  /// wildcard that could stand for it.
+  /// Whether Go finds this name excluded by `constraint`. An excluded domain also excludes its
+  /// subdomains, even in URIs and email addresses, and any wildcard that could match it.
   func isExcluded(by constraint: GeneralName) -> Bool {
     switch (self, constraint) {
     case (.dns, .dns(let excluded)), (.uri, .uri(let excluded)), (.email, .email(let excluded)):
@@ -80,7 +81,8 @@ enum GeneralName {
     }
   }
 
-  /// A local part with quotes or escapes is taken as valid.
+  /// The domain of an email address; nil if the address is invalid. A local part with quotes or
+  /// escapes is not checked.
   private static func domain(ofMailbox text: Bytes) -> Bytes? {
     let isPlain = !text.contains { "\"\\".utf8.contains($0) }
     guard let index = isPlain ? text.firstIndex(of: at) : text.lastIndex(of: at) else { return nil }
@@ -108,7 +110,8 @@ extension ArraySlice<UInt8> {
     allSatisfy { ($0 < 0x80 && isalnum(Int32($0)) != 0) || others.utf8.contains($0) }
   }
 
-  /// Empty, or labels of visible ASCII of which none is empty. So a trailing dot is invalid.
+  /// Whether this is empty, or consists of non-empty labels of visible ASCII. A trailing dot is
+  /// invalid.
   var isDomain: Bool {
     let labels = split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
     return isEmpty || (allSatisfy { (0x21...0x7E).contains($0) } && !labels.contains([]))

@@ -16,7 +16,8 @@ extension CertificateFields {
     return !attributes.compactMap { $0[1] }.allSatisfy(Self.isValidString)
   }
 
-  /// OpenSSL does not load a name with invalid UTF-8, or with a surrogate.
+  /// Whether Go accepts this string in a name. Unicode needs no check here, because OpenSSL does
+  /// not load a name with invalid UTF-8 or a surrogate.
   private static func isValidString(_ value: DERValue) -> Bool {
     switch Int32(value.tag) {
     case V_ASN1_UTF8STRING, V_ASN1_T61STRING, V_ASN1_BMPSTRING: true
@@ -27,7 +28,7 @@ extension CertificateFields {
     }
   }
 
-  /// Go reads these into 31 bits for each arc. A policy may have larger ones.
+  /// Whether an OID has an arc that exceeds Go's limit of 31 bits. Policy OIDs have no such limit.
   var hasLargeIdentifier: Bool {
     let attributes = (issuer.children + subject.children).flatMap(\.children)
     let accesses = self[NID_info_access]?.children ?? []
@@ -39,7 +40,8 @@ extension CertificateFields {
 
   // MARK: Extensions
 
-  /// The extensions that Go reads, each with the tag of its value, and that of a list's elements.
+  /// The extensions that Go reads, each with the tag of its value, and for a list, its elements'
+  /// tag.
   private static let knownExtensions: [Int32: (tag: UInt8, elements: UInt8?)] = [
     NID_subject_key_identifier: (Tag.octetString, nil),
     NID_authority_key_identifier: (Tag.sequence, nil),
@@ -94,7 +96,8 @@ extension CertificateFields {
     }
   }
 
-  /// OpenSSL also accepts the old usages for server-gated cryptography.
+  /// Whether the extended key usage excludes TLS servers. Unlike Go, OpenSSL also accepts the old
+  /// usages for server-gated cryptography.
   var lacksServerAuth: Bool {
     let usages = self[NID_ext_key_usage]?.children.map(\.nid) ?? []
     return !usages.isEmpty && !usages.contains(NID_server_auth)
@@ -126,7 +129,7 @@ extension CertificateFields {
     NID_sha256WithRSAEncryption, NID_sha384WithRSAEncryption, NID_sha512WithRSAEncryption,
     NID_ecdsa_with_SHA256, NID_ecdsa_with_SHA384, NID_ecdsa_with_SHA512, NID_ED25519,
   ]
-  /// The digests of RSA-PSS, each with its one length of salt.
+  /// The digests that Go allows for RSA-PSS, each with the salt length that Go requires, in bytes.
   private static let allowedSalts = [NID_sha256: 32, NID_sha384: 48, NID_sha512: 64]
 
   var hasAllowedSignature: Bool {

@@ -1,10 +1,14 @@
 import COpenSSL
 
-/// What Go's TLS client demands of a chain, beyond what OpenSSL does. The `vault` and `bao` commands,
-/// their agents and most of Vault's libraries verify with it.
+/// What Go's TLS client demands of a chain, beyond what OpenSSL does. The `vault` and `bao`
+/// commands, their agents and most of Vault's libraries use that client.
 ///
-/// A false refusal lets the live certificate expire, so a rule rejects only what Go does. The
-/// table is for what real CAs issue, and does not have every fault that Go finds.
+/// This folder models those checks. `CertificateVerdict` calls `GoVerdict`, which applies *file*
+/// rules to each certificate that is sent, and *path* rules to those between the leaf and an
+/// *anchor*, a certificate that clients trust.
+///
+/// A rule must reject only what Go rejects, because a mistaken rejection lets the current
+/// certificate expire. The table covers what real CAs issue, and not every fault that Go finds.
 /// `tls/test_verdict_agrees_with_go.py` compares this table with both commands.
 package enum GoRule: CaseIterable, Sendable {
   case encoding, nameString, negativeSerial, repeatedExtension, malformedExtension
@@ -20,7 +24,7 @@ package enum GoRule: CaseIterable, Sendable {
     case path(isBroken: (PathStep) -> Bool)
   }
 
-  /// `fault` completes "the certificate has".
+  /// The rule's texts and its test. In messages, `fault` follows "the certificate has".
   var definition: (fault: String, remedy: String, scope: Scope) {
     switch self {
     case .encoding:

@@ -32,7 +32,7 @@ struct GoURI {
       return
     }
 
-    // Only the web's schemes are limited to one colon.
+    // Go allows several colons in the host and port, except for http and https.
     let colon = UInt8(ascii: ":")
     let isWeb = ["http", "https"].contains(scheme.text.lowercased())
     let end = isWeb ? hostAndPort.firstIndex(of: colon) : hostAndPort.lastIndex(of: colon)

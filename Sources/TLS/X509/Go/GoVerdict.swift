@@ -5,10 +5,10 @@ struct GoVerdict {
     let certificate: Certificate
   }
 
-  /// Go gives up after as many signatures.
+  /// Limits the search for paths. Go also gives up after 100 signature checks.
   private static let stepsMax = 100
 
-  /// Those of the certificates that are sent.
+  /// The faults that Go finds when it parses the certificates that the server sends.
   let fileFaults: [Fault]
   private let chain: CertificateChain
   private let now: Int64
@@ -23,7 +23,7 @@ struct GoVerdict {
   /// The faults of the path that has the fewest.
   ///
   /// - Parameter anchors: what clients trust, as far as this host knows. Go ends a path at any such
-  ///   certificate, also if it is no root.
+  ///   certificate, even an intermediate.
   func pathFaults(to anchors: [Certificate]) -> [Fault] {
     let valid = anchors.filter { $0.isValid(at: now) }
     return paths(to: valid).map { faults(on: $0, anchors: valid) }.min { $0.count < $1.count } ?? []
@@ -39,7 +39,8 @@ struct GoVerdict {
     }
   }
 
-  /// Each ends at an anchor, at a root, or where neither the file nor the anchors have an issuer.
+  /// The possible paths from the leaf. Each ends at an anchor, a root, or a certificate whose
+  /// issuer is in neither the file nor `anchors`.
   private func paths(to anchors: [Certificate]) -> [[Certificate]] {
     let candidates = anchors + chain.certificates.filter { $0.isValid(at: now) }
     var complete: [[Certificate]] = []
@@ -68,7 +69,8 @@ struct GoVerdict {
         faults.append(Fault(rule: rule, certificate: certificates[depth]))
       }
     }
-    // Go skips a trusted root that it cannot parse. The limit on a key is only for what it is sent.
+    // Go skips a trusted root that it cannot parse, so add the top's parsing faults, unless they
+    // are reported already. Go limits the key size only in certificates that the server sends.
     if fileFaults.contains(where: { $0.certificate.isSame(as: top) }) { return faults }
     return faults + Self.parse(top).filter { $0.rule != .keySize }
   }

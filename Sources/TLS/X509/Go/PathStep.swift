@@ -2,24 +2,27 @@ import COpenSSL
 
 /// One certificate of a path, with the tests of `GoRule` that concern its neighbours.
 struct PathStep {
-  /// The leaf first.
+  /// The whole path, with the leaf first.
   let path: [(certificate: Certificate, fields: CertificateFields)]
-  /// Otherwise clients need a further certificate, which this host does not know.
+  /// Whether the path ends at a root or a trust anchor. If not, clients need a further issuer,
+  /// which this host does not know.
   let isTopTrusted: Bool
   let depth: Int
 
   var fields: CertificateFields { path[depth].fields }
   var isLeaf: Bool { depth == 0 }
-  /// Clients do not check an anchor's signature.
+  /// Whether this is the path's trust anchor, whose signature clients do not check.
   var isAnchor: Bool { isTopTrusted && depth == path.count - 1 }
   private var issuers: [CertificateFields] { path[(depth + 1)...].map(\.fields) }
 
+  /// Whether the issuer name differs from the CA's subject in any byte. Go compares bytes, whereas
   /// OpenSSL ignores string types, case and repeated spaces.
   var misnamesIssuer: Bool {
     issuers.first.map { $0.subject.bytes != fields.issuer.bytes } ?? false
   }
 
-  /// OpenSSL is content with a root's key usage. Both accept a root that is older than extensions.
+  /// Whether an issuer lacks `CA:TRUE`. For a root, OpenSSL accepts a key usage instead, but Go
+  /// does not. Both accept a root from before X.509 v3, which has no extensions.
   var lacksAuthority: Bool {
     if isLeaf || (isAnchor && fields.version < 3) { return false }
     return fields[NID_basic_constraints]?.child(tagged: DERValue.Tag.boolean)?.content ?? [0] == [0]
@@ -38,13 +41,15 @@ struct PathStep {
     }
   }
 
-  /// RFC 5280 §6.1, which OpenSSL's clients leave out. It is a fault of the leaf.
+  /// Whether the path fails the policy check of RFC 5280 §6.1, which OpenSSL's clients skip. The
+  /// fault is reported for the leaf only.
   var lacksRequiredPolicy: Bool {
     guard isLeaf, path.contains(where: { $0.fields[NID_policy_constraints] != nil }) else {
       return false
     }
     var certificates = path.map(\.certificate)
-    // The last one is taken for the trust anchor, whose constraints do not count.
+    // OpenSSL treats the last certificate as the trust anchor, and ignores its constraints. So
+    // repeat a top certificate that is not an anchor.
     if let top = certificates.last, !isTopTrusted { certificates.append(top) }
     guard let stack = CertificateStack(certificates) else { return false }
     ERR_set_mark()
