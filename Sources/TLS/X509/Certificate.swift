@@ -66,8 +66,8 @@ final class Certificate: @unchecked Sendable {
     unsafe X509_get_extended_key_usage(pointer) & UInt32(XKU_SSL_CLIENT | XKU_ANYEKU) != 0
   }
 
-  /// Whether its basic constraints say `CA:TRUE`. `X509_check_ca` returns more than 1 for old CAs
-  /// that lack this extension.
+  /// Whether its basic constraints say `CA:TRUE`, and its key usage, if any, allows signing
+  /// certificates. `X509_check_ca` returns 3 to 5 for old CAs without basic constraints.
   var isAuthority: Bool { unsafe X509_check_ca(pointer) == 1 }
 
   /// Whether OpenSSL finds an extension malformed or repeated. OpenSSL then finds no issuer for the

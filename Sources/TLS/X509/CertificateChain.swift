@@ -205,9 +205,10 @@ struct CertificateChain: Sendable {
 
   /// A warning about the first certificate that is not followed by its issuer, or nil.
   ///
-  /// Three kinds of certificate are exempt: a root, a cross-signed root at the end, and the last of
-  /// several certificates, whose issuer is a root that clients have. A lone leaf is not exempt,
-  /// because few CAs work without an intermediate.
+  /// A root needs no issuer. Nor does the last of several certificates, whose issuer is a root that
+  /// clients have. A lone leaf does need one, because few CAs work without an intermediate.
+  /// Cross-signed roots at the end are not checked, and may be the issuer of any earlier
+  /// certificate.
   func brokenLink(path: String) -> TLSWarning? {
     let facts = self.facts
     let end = certificates.count - crossSignedRootsAtEnd

@@ -12,17 +12,18 @@ import COpenSSL
 /// - In a reload or the hook, a chain from a CA that clients do not trust.
 /// - A chain from a new CA with the previous CA's name, unless `--vault-cacert` has the previous
 ///   root.
-/// - A chain that lacks an intermediate, if it is from a new private CA or is loaded at a start. It
-///   gets at most a warning.
+/// - A chain that ends before an intermediate that clients need, if the chain is from a new private
+///   CA or is loaded at a start. This fault gets at most a warning.
 /// - In the same two cases, a chain with an expired intermediate above the leaf's issuer. It gets a
 ///   warning and an expiry alert.
 /// - For Python 3.13, a chain whose root fails strict mode and is not in the file.
 ///
 /// The verdict rejects these chains, although some clients accept them:
 ///
-/// - A private root's cross-certificate is dropped while it is valid, or breaks a rule. Clients
-///   with that root accept the chain. Keeping an expired cross-certificate raises an alert.
-/// - The public root is newer than this host's `ca-certificates` package.
+/// - A replacement drops a private root's valid cross-certificate, or the cross-certificate breaks
+///   a rule. Clients that trust that root accept the chain. (An expired cross-certificate in the
+///   file is not rejected, but raises an expiry alert.)
+/// - A replacement leads to a public root that this host's `ca-certificates` package still lacks.
 /// - The leaf has only a common name, which curl accepts and Go does not.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
@@ -146,8 +147,8 @@ package struct CertificateVerdict: Sendable {
     return CertificationPath(verified: verified)
   }
 
-  /// Whether the known roots could change the verdict. Reading the system's CAs is slow, so an
-  /// ordinary chain is judged without them.
+  /// Whether the path to a known root could give another verdict than the file's own path. Reading
+  /// the system's CAs is slow, so `pathOfClients` skips them for an ordinary chain.
   private func needsKnownRoots(_ go: GoVerdict) -> Bool {
     // OpenSSL's strict checks and the comparison of issuer names need the leaf's issuer.
     let isLeafAlone = path.certificates.count == 1 && !path.top.isSelfSigned
@@ -216,8 +217,9 @@ package struct CertificateVerdict: Sendable {
     return hasLinkAboveTop(previous) && !hasLinkAboveTop(chain)
   }
 
-  /// Whether the leaf has a new issuer, but the file has some other intermediate, such as the old
-  /// CA's. False if the previous chain lacked its own leaf's issuer too.
+  /// Whether the leaf has a new issuer that the file lacks, although the file has another
+  /// intermediate, such as the old CA's. That intermediate shows that clients need one. False if
+  /// the previous chain lacked its own leaf's issuer too.
   private func hasWrongIntermediate(since previous: CertificateChain) -> Bool {
     let isIssuerUnknown = [chain, previous].allSatisfy { $0.issuers(of: chain.leaf).isEmpty }
     let hasIntermediate = chain.certificates.dropFirst().contains { !$0.isSelfSigned }

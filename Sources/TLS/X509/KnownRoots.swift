@@ -1,8 +1,8 @@
 /// The roots that this host trusts: the system's, and those among the CAs of the Vault nodes. They
 /// are the best evidence of what clients trust.
 struct KnownRoots {
-  /// The nodes' CAs, if configured. Only their roots count, because clients may lack the
-  /// intermediates.
+  /// The nodes' CAs, if configured. `verify` trusts only the roots among them, because clients may
+  /// lack the intermediates.
   let authorities: ServerAuthorities?
   /// The system's roots. Nil means OpenSSL's default file and directory.
   var system: [Certificate]?

@@ -110,7 +110,8 @@ struct PEMFile {
   /// The first private key of the file.
   ///
   /// - Parameter leaf: the decoder tries this certificate's key type first. Without that hint,
-  ///   OpenSSL 3.0 tries every decoder with every type, which takes longer than a handshake.
+  ///   OpenSSL 3.0 compares all its decoders with all key types, which takes longer than a
+  ///   handshake.
   /// - Throws: `.encryptedKey`, `.notPEM` or `.damaged`.
   func privateKey(for leaf: Certificate? = nil) throws(TLSError) -> PrivateKey {
     let item = try items(of: .privateKey, skipsMisplaced: true)[0]

@@ -64,8 +64,8 @@ struct PEMScanner {
   /// ignored, because explanatory text has fingerprints.
   private static let dataBytesMin = 64
 
-  /// What precedes the scan position on its line, after any END line: nothing, `#`, `#` and text,
-  /// or other text.
+  /// What the line has before the scan position, since the last complete block: only white space
+  /// and list punctuation, a `#`, a `#` and text, or other text.
   private enum Prefix { case blank, hash, comment, text }
 
   private(set) var items: [PEMItem] = []

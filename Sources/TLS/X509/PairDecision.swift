@@ -12,7 +12,7 @@
 /// | loses the system's trust | 69 | reject until the last sixth | reject until the last day |
 /// | ends at an unknown CA | 69 | install | reject until the last day |
 /// | loses a needed clientAuth | 69 | reject, but a reload installs | reject |
-/// | is older | usually 0 | install | reject, unless `isCurrentFromSource` |
+/// | is older | 0; see `Caller.setupCommand` | install | reject, unless `isCurrentFromSource` |
 /// | is valid within an hour | 69 | wait | reject until then |
 ///
 /// - The last sixth and the last day refer to the current leaf's lifetime. The last day never
@@ -20,7 +20,7 @@
 /// - Once the current leaf has expired, an unattended caller objects only to a pair that shares no
 ///   name. A sync also still objects to an older pair.
 /// - To wait, the hook installs the pair, and the daemon serves it once it is valid. A restart
-///   would serve it too early, so the AWS module keeps the old pair instead.
+///   before then would serve it too early, so the AWS module keeps the old pair instead.
 /// - A pair that cannot be loaded never gets here: the commands exit with 64, 66 or 78.
 package struct PairDecision: Sendable {
   package enum Caller: Equatable, Sendable {

@@ -145,7 +145,8 @@ final class RevocationList: @unchecked Sendable {
   }
 
   /// Whether this is `other`, or a newer CRL from the same issuer, for the same part of its
-  /// certificates. It cannot use `series`, because a key's address changes with each reload.
+  /// certificates. `series` cannot tell, because it contains a key's memory address, which a reload
+  /// can change.
   func replaces(_ other: RevocationList) -> Bool {
     // Both CRLs are valid as long as their objects exist.
     if unsafe X509_CRL_match(pointer, other.pointer) == 0 { return true }

@@ -44,8 +44,8 @@ enum GeneralName {
     }
   }
 
-  /// Whether Go can check this name against name constraints. If a CA has a constraint of any type,
-  /// Go needs a valid domain in each email address, DNS name and URI.
+  /// Whether Go can check this name against name constraints. If a CA constrains any type of name
+  /// that Go reads, Go needs a valid domain in each email address, DNS name and URI.
   var canBeConstrained: Bool {
     switch self {
     case .email, .dns, .uri: domain != nil

@@ -4,8 +4,8 @@ import COpenSSL
 /// commands, their agents and most of Vault's libraries use that client.
 ///
 /// This folder models those checks. `CertificateVerdict` calls `GoVerdict`, which applies *file*
-/// rules to each certificate that is sent, and *path* rules to those between the leaf and an
-/// *anchor*, a certificate that clients trust.
+/// rules to each certificate that the server sends. It applies *path* rules to the leaf and its
+/// issuers, up to and including an *anchor*: a certificate that clients trust.
 ///
 /// A rule must reject only what Go rejects, because a mistaken rejection lets the current
 /// certificate expire. The table covers what real CAs issue, and not every fault that Go finds.
