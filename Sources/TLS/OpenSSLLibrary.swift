@@ -4,9 +4,9 @@ import Synchronization
 import Sys
 
 // The `TLS` module wraps OpenSSL for the rest of the program. This file has the process-wide parts:
-// starting the library, wiping its memory, and reading its errors. `Session` serves one connection,
-// with a context from `Configuration`, which `Reload` replaces. `X509` parses and judges
-// certificates, and `Outbound` is for connections to Consul and the nodes.
+// starting the library, wiping its memory, and reading its errors. The folder `Session/` serves one
+// connection, with a context that `Configuration/` builds and `Reload/` replaces. `X509/` parses
+// and judges certificates, and `Outbound/` is for connections to Consul and the nodes.
 
 /// The version of the OpenSSL library in use, as `--version` prints it: `OpenSSL 3.0.19 27 Jan
 /// 2026`. It can differ from the version that the program was compiled with.
@@ -21,9 +21,9 @@ package var openSSLMajorVersion: Int { Int(OPENSSL_version_major()) }
 /// Starts OpenSSL without its exit handler. That handler would free memory that workers and
 /// discovery still use while another thread calls `exit`.
 ///
-/// Only the first start of OpenSSL in a process decides this. The program therefore calls this
-/// function before anything else can start OpenSSL; this module calls it too, in case the program
-/// does not.
+/// Only the first start of OpenSSL in a process can disable the handler. The program therefore
+/// calls this function before anything else can start OpenSSL. This module calls it too, in case
+/// the program does not.
 package func startOpenSSL() {
   precondition(isOpenSSLStarted, "OpenSSL could not be started")
 }

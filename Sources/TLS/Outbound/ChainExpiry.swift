@@ -5,15 +5,17 @@ import COpenSSL
 ///
 /// A probed node's chain is verified on each new connection, so about once a minute.
 package struct ChainExpiry: Equatable, Sendable {
-  /// The most successors of a CA to look for. Each costs a verification during a handshake.
+  /// The most verifications that `init` spends on looking for later chains. Each one delays the
+  /// handshake.
   private static let successorsMax = 4
 
   package let leaf: CertificateFacts
-  /// The first CA to expire without a successor; nil if the leaf is its own trust anchor.
+  /// The first CA whose expiry leaves no valid chain; nil if the leaf is its own trust anchor.
   package let authority: CertificateFacts?
 
-  /// OpenSSL decides whether a CA has a successor, by verifying the server again just after that
-  /// CA's end. So reissues, retired roots and cross-certificates need no rules here.
+  /// Skips each CA that has a *successor*: the server still verifies just after that CA's expiry.
+  /// OpenSSL decides this, so reissued CAs, retired roots and cross-certificates need no rules
+  /// here.
   ///
   /// - Parameter verification: a valid `X509_STORE_CTX` that has succeeded. Neither it nor
   ///   OpenSSL's error queue is changed.

@@ -16,7 +16,8 @@ package final class OutboundHandshake {
     /// The server speaks TLS, and no client certificate is pending or rejected.
     case proceeding
     /// The server requested a client certificate, and has sent nothing since we replied with ours,
-    /// or with none. The request alone means little: by default Vault sends it and accepts either.
+    /// or with none. The request does not prove that one is required: by default, Vault asks for a
+    /// certificate but accepts clients without one.
     case certificateSent
     /// The server sent this fatal alert after our reply to its certificate request.
     case certificateRejected(alert: UInt8)
@@ -54,7 +55,8 @@ package final class OutboundHandshake {
     }
   }
 
-  /// Handles the arguments of a message callback (SSL_set_msg_callback(3)).
+  /// Updates the connection's `stage` from the arguments of a message callback
+  /// (SSL_set_msg_callback(3)).
   static func record(
     _ message: UnsafeRawBufferPointer, type: Int32, isWritten: Bool, of ssl: OpaquePointer
   ) {
@@ -69,7 +71,8 @@ package final class OutboundHandshake {
     }
   }
 
-  /// Handles the `X509_STORE_CTX` of a verify callback, which has the session and its certificate.
+  /// Records the server's names, and its chain's error or expiry. `verification` is a verify
+  /// callback's `X509_STORE_CTX`, which has the session and its certificate.
   static func record(verification: OpaquePointer?, hasSucceeded: Bool) {
     guard
       let ssl = unsafe X509_STORE_CTX_get_ex_data(

@@ -42,21 +42,21 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
     switch type {
     case SSL3_RT_HANDSHAKE:
       unsafe CertificateMessage.check(isWritten, version, type, bytes, byteCount, ssl, nil)
-    // The first byte is the record's type, both in a header and in an encrypted record's inner
-    // type.
+    // A record's header and an encrypted record's inner type both begin with the content type.
     case SSL3_RT_HEADER, SSL3_RT_INNER_CONTENT_TYPE:
       // OpenSSL passes the header or the type, so there is at least one byte.
       if unsafe bytes.load(as: UInt8.self) == UInt8(SSL3_RT_APPLICATION_DATA) { return }
     default: return
     }
-    // The slot holds the count itself, and is never dereferenced.
+    // The ex_data pointer's bits are the count. The pointer is never dereferenced.
     let count = unsafe Int(bitPattern: SSL_get_ex_data(ssl, messageCountIndex)) + 1
     let stored = unsafe UnsafeMutableRawPointer(bitPattern: count)
-    // Storing fails if out of memory. Then nothing would be counted.
+    // If the count cannot be stored for lack of memory, end the connection.
     let isCounted = unsafe SSL_set_ex_data(ssl, messageCountIndex, stored) == 1
     if isCounted, count <= serverMessagesMax { return }
     unsafe SocketBIO.stopReading(ssl)
-    // libcurl logs this. Without it, the connection would seem to have closed cleanly.
+    // Raise an error for libcurl to log. Otherwise the connection would seem to have closed
+    // cleanly.
     copenssl_raise(ERR_LIB_SSL, SSL_R_UNEXPECTED_MESSAGE)
   }
 }
@@ -70,8 +70,8 @@ package func requireTrustedChain(in context: UnsafeMutableRawPointer) {
   unsafe SSL_CTX_set_verify(OpaquePointer(context), SSL_VERIFY_PEER, nil)
 }
 
-/// Removes the ciphers of TLS 1.2 for which the server chooses a Diffie-Hellman group: one of ten
-/// thousand bits takes a second. All others stay as they are configured.
+/// Removes the TLS 1.2 ciphers that let the server choose a Diffie-Hellman group, because a group
+/// of 10,000 bits costs the client a second. All other ciphers stay as configured.
 private func disableFiniteFieldDH(in context: OpaquePointer) {
   // The caller's context is valid, and OpenSSL copies the new list.
   let names = unsafe Cipher.all(in: context).map(\.name)

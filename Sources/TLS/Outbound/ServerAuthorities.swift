@@ -13,7 +13,7 @@ package enum ServerAuthorities: Hashable, Sendable {
   /// The result of one reading of the files.
   struct Contents {
     var certificates: [Certificate] = []
-    /// An error for each file of a directory that has no usable CA.
+    /// For a directory: the error of each file that was skipped because it has no usable CA.
     var skipped: [TLSError] = []
     var warnings: [TLSWarning] = []
 
@@ -75,8 +75,8 @@ package enum ServerAuthorities: Hashable, Sendable {
     return try read(addingTo: &digest)
   }
 
-  /// - Parameter digest: receives the bytes that are read, as in `self.digest`, even if parsing
-  ///   fails.
+  /// - Parameter digest: hashes each file that is read, even if parsing fails, so that the result
+  ///   can be compared with `self.digest`.
   func read(addingTo digest: inout Hasher) throws(TLSError) -> Contents {
     var contents = Contents()
     switch self {

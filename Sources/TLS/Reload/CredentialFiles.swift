@@ -35,7 +35,7 @@ struct CredentialFiles {
           let new = try TLSCredentials(
             certificatePath: pair.certificate, keyPath: pair.key, replacing: kept,
             roots: KnownRoots(authorities: configuration.knownRoots))
-          // The first load can skip this check: creating the context rejects the pair then.
+          // The first load skips this check, because creating the context then rejects such a pair.
           if kept != nil { try TLSContext.check(new, under: configuration.policy) }
           return new
         })
@@ -80,9 +80,8 @@ struct CredentialFiles {
       clients, authorityFile.content, crls, skipped: authorityFile.skipped + crlFile.skipped)
   }
 
-  /// Warnings for the client CAs of `old` whose keys were removed, and for its CRLs that were
-  /// removed without a newer replacement. The removal may be an accident, because a truncated file
-  /// can look complete.
+  /// Warns of each client CA of `old` whose key is gone, and of each CRL that is gone without a
+  /// newer one. The removal may be an accident, because a truncated file can look complete.
   func removed(since old: CredentialFiles) -> [TLSWarning] {
     guard let clients = configuration.clients else { return [] }
     let kept = authorities?.namesByKey ?? [:]

@@ -5,8 +5,8 @@ package import Sys
 /// stopped changing. The files are the pairs, the client CAs, the CRLs and the ticket keys.
 ///
 /// This folder is the reload logic: `CredentialFiles` reads the files, and keeps the last good
-/// content of each. The daemon's `TLSReloader` owns the watch. An *attempt* is one try at loading
-/// the files. Confined to one thread, which must not be a worker's.
+/// content of each. An *attempt* is one try at loading the files. The daemon's `TLSReloader` owns
+/// the watch, and must use it on a single thread that is not a worker's.
 ///
 ///     unchanged ──files differ──► changing ──same at the next poll──► reloaded ──► unchanged
 ///                                  └──differ again──┘
@@ -39,8 +39,8 @@ package struct CredentialWatch {
   private var attempted: [FileState?]
   /// The paths of the files that could not be read at the last attempt.
   private var unreadable: [String] = []
-  /// The Unix time at which to retry a rejected certificate: when it becomes valid, or the served
-  /// one nears or reaches its expiry. Nil if no retry is planned.
+  /// The Unix time at which to retry a rejected certificate: when it becomes valid, or when the
+  /// served certificate nears or reaches its expiry. Nil if no retry is planned.
   private var retryTime: Int64?
   /// The state at the last poll, if it differed from `attempted`.
   private var pending: [FileState]?
@@ -150,8 +150,8 @@ package struct CredentialWatch {
     result.hasNewTicketKey = applyTicketKeys()
   }
 
-  /// Keeps the old pair if the new one is worse. New client CAs and CRLs are never judged that way,
-  /// because the old ones could accept a client that the new ones reject.
+  /// Keeps the old pair if the new one is worse. Client CAs and CRLs have no such fallback, because
+  /// the old ones could accept a client that the new ones reject.
   private mutating func revertRejectedCertificates(
     _ next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) {

@@ -86,7 +86,8 @@ final class Certificate: @unchecked Sendable {
     return names.filter { name in !names.contains { $0.corrects(name) } }
   }
 
-  /// The names of `previous` whose clients would reject this certificate.
+  /// The host names of `previous` that this certificate does not cover. Clients that use them would
+  /// fail.
   func namesLost(since previous: Certificate) -> [HostName] {
     let names = hostNames
     return previous.hostNames.filter { old in !names.contains { $0.replaces(old) } }
@@ -101,8 +102,9 @@ final class Certificate: @unchecked Sendable {
     return unsafe EVP_PKEY_eq(key, otherKey) == 1
   }
 
-  /// Whether this CA has signed `child`, judged by name and key. The authority key identifier is
-  /// ignored, because it may have the serial number of another certificate of the same CA.
+  /// Whether this CA has signed `child`, judged by name and key. The child's authority key
+  /// identifier is ignored, because it may give the serial number of another certificate of this
+  /// CA.
   func hasSigned(_ child: Certificate) -> Bool {
     let subject = unsafe X509_get_subject_name(pointer)
     let issuer = unsafe X509_get_issuer_name(child.pointer)

@@ -16,7 +16,7 @@ import COpenSSL
 /// does not keep it.
 ///
 /// After one root rotation with one cross-certificate, OpenSSL, Go, GnuTLS and Java accept the
-/// chain that is `sent` with either root. No order suits every library in these cases:
+/// chain from `sent(at:)`, whichever root they trust. No order suits every library in these cases:
 ///
 /// - Two rotations between roots of different names: GnuTLS rejects the chain if it trusts only the
 ///   newest root. Removing the older cross-certificate and the oldest root from the file fixes
@@ -69,10 +69,12 @@ struct CertificateChain: Sendable {
     return hosts.isEmpty ? all : hosts
   }
 
-  /// Sorts the chain, starting with the first certificate for `key`. If the rest form one path,
-  /// each is followed by its issuer. Otherwise they keep their order. Nil if no leaf has this key.
+  /// Sorts the chain, starting with the first certificate for `key`. If the others form one path
+  /// from there, each is followed by its issuer. Otherwise they keep their order. Nil if no leaf
+  /// has this key.
   ///
-  /// A root with a valid cross-certificate comes last: it is not sent, and is no part of that path.
+  /// A root with a valid cross-certificate is left out of that path and put last, because the
+  /// server does not send it.
   ///
   /// - Parameter now: Unix time.
   func ordered(for key: PrivateKey, at now: Int64) -> CertificateChain? {
@@ -188,14 +190,14 @@ struct CertificateChain: Sendable {
     let ends = certificates.filter { candidate in
       !certificates.contains { $0 !== candidate && candidate.hasSigned($0) }
     }
-    // A spare CA has signed no other certificate either, so prefer one with host names.
+    // An unused CA in the file has signed nothing either, so prefer a certificate with host names.
     guard let leaf = ends.first(where: { !$0.hostNames.isEmpty }) ?? ends.first else { return self }
     return CertificateChain(certificates: [leaf] + certificates.filter { $0 !== leaf })
   }
 
-  /// A warning if another certificate has the leaf's key, as when a renewal was appended to the file.
-  /// The first stays the leaf: the dates do not show which one is meant, since an old certificate may
-  /// outlive its renewal.
+  /// A warning if another certificate has the leaf's key, as when a renewal was appended to the
+  /// file. The first such certificate stays the leaf. The dates do not show which one is meant,
+  /// since an old certificate may outlive its renewal.
   func severalLeaves(path: String) -> TLSWarning? {
     let hasOther = certificates.contains { $0.hasSameKey(as: leaf) && !$0.isSame(as: leaf) }
     guard hasOther else { return nil }
@@ -218,8 +220,8 @@ struct CertificateChain: Sendable {
         unsafe X509_check_issued(certificates[other].pointer, certificate) == X509_V_OK
       }
       if certificates[index].isSelfSigned { continue }
-      // OpenSSL finds no link next to an invalid extension. `CertificateVerdict` reports that
-      // fault.
+      // Skip the link if either certificate has an invalid extension: OpenSSL then denies the link,
+      // and `CertificateVerdict` reports the real fault.
       if certificates[index...].prefix(2).contains(where: \.hasInvalidExtension) { continue }
       if index + 1 < end, isIssuer(index + 1) { continue }
       if (end..<facts.count).contains(where: isIssuer) { continue }

@@ -77,16 +77,16 @@ package struct CertificateFacts: Hashable, Sendable {
     }
   }
 
-  /// The first printable alternative name, without a prefix such as `DNS:`. Others are skipped,
-  /// because OpenSSL does not escape these names.
+  /// The first printable alternative name, without a prefix such as `DNS:`. Unprintable names are
+  /// skipped, because OpenSSL does not escape them.
   private static func firstAlternativeName(of certificate: OpaquePointer) -> String? {
     let names = unsafe alternativeNames(of: certificate)
     let printable = names.first { $0.utf8.allSatisfy { (0x20...0x7E).contains($0) } }
     return printable.map { String($0.drop { $0 != ":" }.dropFirst()) }
   }
 
-  /// The text that `print` writes to a BIO; empty if `print` returns false. It must not keep the
-  /// BIO.
+  /// The text that `print` writes to a BIO; empty if `print` returns false. `print` must not keep
+  /// the BIO.
   static func printed(by print: (OpaquePointer) -> Bool) -> String {
     guard let bio = unsafe BIO_new(BIO_s_mem()) else { return "" }
     // This function owns the BIO. Its memory is valid until the BIO is freed.

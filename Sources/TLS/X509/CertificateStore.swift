@@ -7,7 +7,7 @@ import COpenSSL
 final class CertificateStore: @unchecked Sendable {
   // Owned by this object: created in `init`, freed in `deinit`.
   fileprivate let pointer: OpaquePointer
-  /// Retained because OpenSSL calls back into them.
+  /// Keeps the CRLs alive, because OpenSSL calls back into them during a verification.
   private let crls: [RevocationList]
 
   /// - Parameters:

@@ -3,19 +3,20 @@ import COpenSSL
 /// Predicts whether clients will accept a server's chain. The start, the reload, the commands and
 /// the status page all use this one verdict.
 ///
-/// The clients' trust anchors are unknown here. So the path is verified as far as the file has it,
-/// by OpenSSL and by Go's rules. Unless a replacement leads to a known root, it must also keep the
-/// previous chain's links to its issuers, and stay trusted by the system's CAs.
+/// The clients' trust anchors are unknown here. So the leaf's path of issuers is verified as far as
+/// the file has it, by OpenSSL and by Go's rules. A replacement that leads to none of the
+/// `KnownRoots` is also rejected if it drops a needed issuer that the previous chain had, or if the
+/// system's CAs trusted the previous chain.
 ///
 /// Clients reject these chains, although the redirector may accept them:
 ///
-/// - In a reload or the hook, a chain from a CA that clients do not trust.
-/// - A chain from a new CA with the previous CA's name, unless `--vault-cacert` has the previous
-///   root.
+/// - In a reload or the certbot hook, a chain from a CA that clients do not trust.
+/// - A chain from a new CA with the previous CA's name. The redirector notices this change if
+///   `--vault-cacert` has the previous root.
 /// - A chain that ends before an intermediate that clients need, if the chain is from a new private
 ///   CA or is loaded at a start. This fault gets at most a warning.
-/// - In the same two cases, a chain with an expired intermediate above the leaf's issuer. It gets a
-///   warning and an expiry alert.
+/// - A chain with an expired intermediate above the leaf's issuer, again from a new private CA or
+///   at a start. This fault gets a warning and an expiry alert.
 /// - For Python 3.13, a chain whose root fails strict mode and is not in the file.
 ///
 /// The verdict rejects these chains, although some clients accept them:
@@ -31,8 +32,8 @@ package struct CertificateVerdict: Sendable {
     package enum Cause: Equatable, Sendable {
       case leafValidity, intermediateValidity, missingIntermediate
       case noSubjectAlternativeName
-      /// The chain breaks a rule of Go's. `isLeaf` keeps a fault of the current CA from excusing
-      /// the same fault in a new leaf.
+      /// The chain breaks a rule of Go's. A renewal may repeat a fault of the current chain, so
+      /// `isLeaf` keeps a CA's fault from excusing the same fault in a new leaf.
       case go(GoRule, isLeaf: Bool)
       /// The system's CAs verify the previous chain, but not the new one.
       case lostSystemTrust
@@ -119,7 +120,7 @@ package struct CertificateVerdict: Sendable {
     if rejections.isEmpty { verify(strictly: clientsPath) }
     checkWhatOpenSSLAccepts()
     if let previous { checkSystemTrust(since: previous) }
-    // A name may have been dropped on purpose, so this is no rejection.
+    // A lost name gets only a warning here, because the operator may have dropped it on purpose.
     let lost = previous.map { chain.leaf.namesLost(since: $0.leaf) } ?? []
     if !lost.isEmpty { warnings.append(.lostNames(path: file, names: lost.map(\.description))) }
   }
@@ -181,8 +182,8 @@ package struct CertificateVerdict: Sendable {
   /// Rejects the chain if it reaches no known root, although the system's CAs verify `previous`.
   /// Call it last, because any other rejection explains the failure better.
   private mutating func checkSystemTrust(since previous: CertificateChain) {
-    // A usual renewal has the same top certificate. Test that first, to avoid reading the system's
-    // CAs.
+    // A renewal's path usually ends at the same certificate as before. Test that first, to avoid
+    // reading the system's CAs.
     guard rejections.isEmpty, !path.top.isSame(as: CertificationPath(in: previous, at: now).top),
       roots.systemOnly.verify(previous, at: now) != nil, !reachesKnownRoot
     else { return }
@@ -204,13 +205,14 @@ package struct CertificateVerdict: Sendable {
         )
       }
     } else if severalLeaves == nil, let warning = chain.brokenLink(path: file) {
-      // With a second leaf the order is always broken, so a warning about it would add nothing.
+      // A file with a second leaf skips this check, because its order is always broken.
       warnings.append(warning)
     }
   }
 
   private func hasLostLink(since previous: CertificateChain) -> Bool {
-    // The link is an intermediate, or a cross-certificate if the top is a root.
+    // Whether `chain` has a valid issuer for the new path's last certificate: an intermediate, or a
+    // cross-certificate if that certificate is a root.
     func hasLinkAboveTop(_ chain: CertificateChain) -> Bool {
       chain.issuers(of: path.top).contains { !$0.isSelfSigned && $0.isValid(at: now) }
     }
@@ -227,9 +229,9 @@ package struct CertificateVerdict: Sendable {
     return isIssuerUnknown && hasIntermediate && wasComplete
   }
 
-  /// Rejects the chain if the leaf, or the intermediate that it needs next, is expired or not valid
-  /// yet. A spare gets only a warning. So does a higher issuer, which may be a cross-certificate
-  /// that clients no longer need.
+  /// Rejects the chain if the leaf, or the intermediate that signed it, is expired or not valid
+  /// yet. An unneeded certificate gets only a warning. So does a higher issuer, which may be a
+  /// cross-certificate that clients no longer need.
   private mutating func checkDates() {
     let needed = chain.neededByClients(at: now, roots: roots)
     for certificate in chain.certificates {

@@ -1,9 +1,9 @@
 import COpenSSL
 
-/// The way from a server's leaf towards a root, through the certificates of its file, as a client
-/// would choose it (RFC 5280 §6). A file may also have spare, expired or unrelated certificates.
+/// The path from a server's leaf towards a root, through the certificates of its file, as a client
+/// would choose it (RFC 5280 §6). The file's other certificates are left out.
 struct CertificationPath {
-  /// The leaf, and then each one's issuer, as far as the file has one that is valid.
+  /// The leaf, its issuer, and so on, for as long as the file has an issuer whose dates are valid.
   private(set) var certificates: [Certificate]
   /// The issuer of `top`, if the file has it only as a certificate that is expired or not valid yet.
   private(set) var invalidIssuer: Certificate?
@@ -45,8 +45,8 @@ struct CertificationPath {
     if let invalid = certificates.first(where: \.hasInvalidExtension) {
       return VerificationError(code: X509_V_ERR_INVALID_EXTENSION, subject: invalid.facts.subject)
     }
-    // OpenSSL is lenient with a trust anchor. But clients see this `top` as an intermediate, so it
-    // must be a CA.
+    // OpenSSL checks `top` leniently, as the trust anchor. But if `top` is not a root, clients see
+    // it as an intermediate, so it must be a CA.
     if certificates.count > 1, !top.isSelfSigned, !top.isAuthority {
       return VerificationError(code: X509_V_ERR_INVALID_CA, subject: top.facts.subject)
     }

@@ -74,7 +74,7 @@ struct PEMFile {
   /// All certificates, in the order of the file. A `TRUSTED CERTIFICATE` keeps its trust settings.
   ///
   /// - Parameter skipsMisplaced: skip a block that has text before its BEGIN line, instead of
-  ///   throwing, if the file has another certificate.
+  ///   throwing. This still throws if every certificate is such a block.
   func certificates(skipsMisplaced: Bool = false) throws(TLSError) -> CertificateChain {
     var found: [Certificate] = []
     for item in try items(of: .certificate, skipsMisplaced: skipsMisplaced) {

@@ -44,7 +44,7 @@ final class DERBytes {
     }
   }
 
-  /// Calls `body` with the start and the number of the bytes, which it must not keep.
+  /// Calls `body` with a pointer to the bytes, and their count. `body` must not keep the pointer.
   func decode<Result>(_ body: (UnsafePointer<UInt8>?, Int) -> Result) -> Result {
     // The buffer is valid during the call.
     bytes.withBytes { unsafe $0.withUnsafeBufferPointer { unsafe body($0.baseAddress, $0.count) } }
@@ -59,9 +59,9 @@ final class DERBytes {
 struct PEMScanner {
   /// Scanning stops above this number of items, which no valid file reaches.
   static let itemsMax = 16_384
-  /// Outside a block, a run of this many base64 characters is reported as stray data, even if it is
-  /// wrapped. That is a full line of PEM (RFC 7468 §2). A run of only hexadecimal digits is
-  /// ignored, because explanatory text has fingerprints.
+  /// Outside a block, a run of this many base64 characters is reported as stray data, even across
+  /// line breaks. The number is the length of a PEM line (RFC 7468 §2). A run of only hexadecimal
+  /// digits is ignored, because explanatory text has fingerprints.
   private static let dataBytesMin = 64
 
   /// What the line has before the scan position, since the last complete block: only white space
@@ -71,7 +71,8 @@ struct PEMScanner {
   private(set) var items: [PEMItem] = []
   private var line = 1
   private var prefix = Prefix.blank
-  /// True while the data up to the next BEGIN or END line is commented out, or already reported.
+  /// Suppresses reports of stray data until the next BEGIN or END line, because that data is
+  /// commented out or already reported.
   private var isAccountedFor = false
 
   /// Scans DER objects, and any text after them.
@@ -219,8 +220,8 @@ extension Span<UInt8> {
       && [[0xFE, 0xED, 0xFE, 0xED], [0xCE, 0xCE, 0xCE, 0xCE]].contains((0..<4).map { self[$0] })
   }
 
-  /// Whether the bytes begin with a DER SEQUENCE. Its tag is also the character "0". So to rule out
-  /// text, the length must have the long form, or an INTEGER must follow, as in short keys.
+  /// Whether the bytes begin with a DER SEQUENCE. Text that begins with "0" has the same first
+  /// byte. So the length must also have the long form, or an INTEGER must follow, as in short keys.
   fileprivate var beginsWithDER: Bool {
     count > 2 && self[0] == 0x30 && ((0x80...0x84).contains(self[1]) || self[2] == 0x02)
   }

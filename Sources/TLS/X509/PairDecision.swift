@@ -4,16 +4,16 @@
 /// unattended caller rejects only a pair that is worse than the current one, because a mistaken
 /// rejection lets the current certificate expire. The numbers below are exit codes.
 ///
-/// | The new pair | Install or setup command | Reload, hook, AWS module | Sync |
+/// | The new pair | Install or setup command | Reload, certbot hook, AWS module | Sync |
 /// |---|---|---|---|
 /// | shares no name | 65 | skip (the hook exits with 0) | reject |
 /// | lacks some names | 65 | install, with a warning | reject until the last day |
-/// | is rejected by clients | 69 | reject a new fault | reject a new fault |
+/// | is rejected by clients | 69 | reject if the fault is new | reject if the fault is new |
 /// | loses the system's trust | 69 | reject until the last sixth | reject until the last day |
 /// | ends at an unknown CA | 69 | install | reject until the last day |
 /// | loses a needed clientAuth | 69 | reject, but a reload installs | reject |
 /// | is older | 0; see `Caller.setupCommand` | install | reject, unless `isCurrentFromSource` |
-/// | is valid within an hour | 69 | wait | reject until then |
+/// | becomes valid within an hour | 69 | wait | reject until then |
 ///
 /// - The last sixth and the last day refer to the current leaf's lifetime. The last day never
 ///   begins before the last sixth.
@@ -26,7 +26,7 @@ package struct PairDecision: Sendable {
   package enum Caller: Equatable, Sendable {
     /// The daemon, for files that are already in place.
     case reload
-    /// A renewal tool's hook, or a script that goes by `--check-replacement`.
+    /// A renewal tool's hook, or a script that acts on the output of `--check-replacement`.
     case hook
     /// A sync of a source file. Another program may have reused that file's path.
     ///
@@ -34,8 +34,8 @@ package struct PairDecision: Sendable {
     ///   pair there then means that the operator is undoing a renewal.
     case sync(isCurrentFromSource: Bool)
     case command(isForced: Bool)
-    /// - Parameter hasRecord: whether an earlier copy is recorded. If not, an older pair is
-    ///   skipped, because the current pair may be its renewal.
+    /// - Parameter hasRecord: whether a checksum shows what was last copied from the source files.
+    ///   If not, an older pair is skipped, because the current pair may be its renewal.
     case setupCommand(hasRecord: Bool)
   }
 
@@ -90,7 +90,7 @@ private struct Rules {
   private static let day: Int64 = 86_400
 
   private let caller: PairDecision.Caller
-  /// Clients reject the current leaf for its dates, or there is none. Almost any new pair is
+  /// The current leaf is missing, or clients reject it for its dates. Almost any new pair is then
   /// better.
   private var isCurrentUseless = true
   /// The current leaf is about to expire, so a doubt about the new CA or a dropped name must not
@@ -106,8 +106,8 @@ private struct Rules {
       current, file: replacement.file, replacing: nil, roots: replacement.roots, now: now)
     currentRejections = verdict.rejections.map(\.cause).filter { $0 != .leafValidity }
     if isSync {
-      // A sync can stay strict for longer, because it retries each minute, and its rejection raises
-      // an alert.
+      // A sync waives its checks later than other callers, because it retries each minute, and its
+      // rejection raises an alert.
       isCurrentUseless = now > leaf.notAfter
       isUrgent = now >= max(leaf.lastSixthStart, leaf.notAfter - Self.day)
     } else {
@@ -128,19 +128,20 @@ private struct Rules {
   func objects(to fault: PairFault) -> Bool {
     if caller == .command(isForced: true) { return false }
     switch fault {
-    // Object even if the current leaf has expired. Once an unrelated pair is installed, the real
-    // renewal would share no name with it, and so not be installed.
+    // This fault counts even if the current leaf has expired. If an unrelated pair were installed,
+    // the real renewal would share no name with it, and so could not replace it.
     case .noSharedName: return true
     case .older:
       return [.sync(isCurrentFromSource: false), .setupCommand(hasRecord: false)].contains(caller)
     case _ where isAttended: return true
     case _ where isCurrentUseless: return false
-    // Tolerated when urgent, because this host may just lack a new public root.
+    // This host may just lack a new public root, so accept the pair if the current leaf expires
+    // soon.
     case .rejected(let rejection) where rejection.cause == .lostSystemTrust: return !isUrgent
     case .rejected(let rejection): return !currentRejections.contains(rejection.cause)
     case .lostNames, .otherAuthority: return isSync && !isUrgent
-    // Outbound connections read the files themselves, so rejecting the pair in a reload would not
-    // keep it from them.
+    // A reload tolerates this fault. Outbound connections read the files themselves, so they would
+    // present the new pair even if the reload rejected it.
     case .lostClientAuth: return caller != .reload
     }
   }

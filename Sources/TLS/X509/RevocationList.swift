@@ -39,8 +39,8 @@ final class RevocationList: @unchecked Sendable {
   /// is added.
   static let countMax = 1024
 
-  /// Locked while CRLs are decoded, because each gets OpenSSL's process-wide default method, which
-  /// `indexed` swaps temporarily.
+  /// Locked while CRLs are decoded. OpenSSL gives each decoded CRL the process-wide default
+  /// `X509_CRL_METHOD`, and `indexed` swaps that default temporarily.
   static let decoding = Mutex(())
 
   private let crl: CRL
@@ -122,7 +122,8 @@ final class RevocationList: @unchecked Sendable {
       && X509_CRL_get0_by_cert(pointer, &entry, certificate.pointer) != 0
   }
 
-  /// The newest CRL of each `series`, in the order of the file. The older ones need no renewal.
+  /// The CRLs that no newer CRL in `lists` replaces, in the order of the file. A replaced CRL needs
+  /// no renewal.
   static func newest(of lists: [RevocationList]) -> [RevocationList] {
     var newest: [[String]: RevocationList] = [:]
     for list in lists {
@@ -132,9 +133,9 @@ final class RevocationList: @unchecked Sendable {
     return lists.filter { newest[$0.series] === $0 }
   }
 
-  /// Equal for CRLs that replace each other: one issuer has signed them with one key, for the same
-  /// part of its certificates (RFC 5280 §5.2.5). If no configured CA has that key, the authority
-  /// key identifier stands for it.
+  /// A value that is equal for CRLs that replace each other: one issuer has signed them with one
+  /// key, for the same part of its certificates (RFC 5280 §5.2.5). If no configured CA has that
+  /// key, the authority key identifier stands in for the key.
   private var series: [String] {
     // Only the address of the key is used.
     let key = unsafe signers.first.map { "\(UInt(bitPattern: $0))" }

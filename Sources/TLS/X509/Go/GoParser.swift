@@ -40,8 +40,8 @@ extension CertificateFields {
 
   // MARK: Extensions
 
-  /// The extensions that Go reads, each with the tag of its value, and for a list, its elements'
-  /// tag.
+  /// The extensions that Go reads, with the ASN.1 tags that Go expects: `tag` for the value, and
+  /// `elements` for the items of a list.
   private static let knownExtensions: [Int32: (tag: UInt8, elements: UInt8?)] = [
     NID_subject_key_identifier: (Tag.octetString, nil),
     NID_authority_key_identifier: (Tag.sequence, nil),

@@ -20,7 +20,7 @@ package enum GoRule: CaseIterable, Sendable {
   enum Scope {
     /// Go parses every certificate that it is sent, also a spare one.
     case file(isBroken: (CertificateFields) -> Bool)
-    /// Only the certificates of the path count, and Go tries every path.
+    /// Go checks only the certificates on a path from the leaf, and tries every possible path.
     case path(isBroken: (PathStep) -> Bool)
   }
 

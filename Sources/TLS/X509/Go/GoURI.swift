@@ -1,7 +1,7 @@
 import Glibc
 
-/// A URI that Go accepts among a certificate's alternative names. That is neither a subset nor a
-/// superset of RFC 3986: a path may have a space, and a host may not end in a dot.
+/// A URI that Go accepts among a certificate's alternative names. Go's syntax differs from RFC 3986
+/// in both directions: a path may have a space, but a host may not end in a dot.
 struct GoURI {
   private typealias Bytes = ArraySlice<UInt8>
 

@@ -20,7 +20,7 @@ struct GoVerdict {
     fileFaults = chain.sent(at: now).certificates.flatMap(Self.parse)
   }
 
-  /// The faults of the path that has the fewest.
+  /// The faults of the best path from the leaf, because Go accepts a chain if any path is valid.
   ///
   /// - Parameter anchors: what clients trust, as far as this host knows. Go ends a path at any such
   ///   certificate, even an intermediate.
@@ -69,8 +69,9 @@ struct GoVerdict {
         faults.append(Fault(rule: rule, certificate: certificates[depth]))
       }
     }
-    // Go skips a trusted root that it cannot parse, so add the top's parsing faults, unless they
-    // are reported already. Go limits the key size only in certificates that the server sends.
+    // Go ignores a trusted root that it cannot parse. So add the parsing faults of the path's last
+    // certificate, unless `fileFaults` has them. Omit the key size, which Go limits only in
+    // certificates that the server sends.
     if fileFaults.contains(where: { $0.certificate.isSame(as: top) }) { return faults }
     return faults + Self.parse(top).filter { $0.rule != .keySize }
   }

@@ -48,8 +48,8 @@ struct PathStep {
       return false
     }
     var certificates = path.map(\.certificate)
-    // OpenSSL treats the last certificate as the trust anchor, and ignores its constraints. So
-    // repeat a top certificate that is not an anchor.
+    // OpenSSL treats the last certificate as the trust anchor, and ignores its constraints. If that
+    // certificate is not an anchor, append it again, so that its constraints apply.
     if let top = certificates.last, !isTopTrusted { certificates.append(top) }
     guard let stack = CertificateStack(certificates) else { return false }
     ERR_set_mark()
