@@ -43,16 +43,16 @@ final class ClientTrust: Sendable {
     return chain
   }
 
-  /// Identifies the sessions that may be resumed: a hash of the mode, the depth and the CAs. After
-  /// a change of these, clients need a full handshake. CRLs are not part of it, because they are
-  /// checked at every resumption.
+  /// A hash of the mode, the depth and the CAs, for the context's session ID. When it changes, old
+  /// tickets stop resuming, and clients need a full handshake. The hash omits the CRLs, because
+  /// they are checked at every resumption.
   var sessionIdentity: [UInt8] {
     var text = Array("\(verification.mode.rawValue) \(verification.depth)".utf8)
     for der in authorities.certificates.map(\.der) { text += sha256(der.span) }
     return sha256(text.span)
   }
 
-  /// If so, this object holds megabytes of memory.
+  /// Whether a CRL exceeds 1 MiB, so that this object holds megabytes of memory.
   var hasLargeCRL: Bool { crls.contains(where: \.isLarge) }
 
   // MARK: - Diagnostics
@@ -77,11 +77,13 @@ final class ClientTrust: Sendable {
       guard let error = trialError(of: certificate, at: now) else { return nil }
       switch error.code {
       case X509_V_ERR_CERT_HAS_EXPIRED, X509_V_ERR_CRL_HAS_EXPIRED: return nil
-      // Only the dummy signature is wrong.
+      // The trial certificate is unsigned, so this error is expected.
       case X509_V_ERR_CERT_SIGNATURE_FAILURE: return nil
-      // A CRL can be for the distribution point that real certificates name.
+      // A CRL may cover only a distribution point that real certificates name, and the trial
+      // certificate does not.
       case X509_V_ERR_DIFFERENT_CRL_SCOPE: return nil
-      // A CA that has issued another CA of the file may not issue client certificates at all.
+      // A CA that has issued another CA of the file might issue no client certificates, and then
+      // needs no CRL.
       case X509_V_ERR_UNABLE_TO_GET_CRL where issuers.contains(authority.subject): return nil
       default:
         return .clientsRejected(
@@ -91,10 +93,11 @@ final class ClientTrust: Sendable {
     }
   }
 
-  /// Verifies an unsigned client certificate that names `authority` as its issuer. Any error but a
-  /// signature failure is one that all clients of this CA get.
+  /// Verifies a trial certificate: an unsigned client certificate that names `authority` as its
+  /// issuer. `unusableAuthorities` decides whether real clients would get the resulting error too.
+  /// Nil if there is no error, or no trial certificate can be made.
   private func trialError(of authority: Certificate, at now: Int64) -> VerificationError? {
-    // Only compared with null.
+    // The pointer is only compared with null.
     if unsafe authority.publicKey == nil {
       return VerificationError(code: X509_V_ERR_UNABLE_TO_DECODE_ISSUER_PUBLIC_KEY)
     }
@@ -131,7 +134,8 @@ extension Certificate {
     // `issuer` owns its key and name. The new certificate is not shared yet, so it may be changed.
     guard let signer = unsafe issuer.publicKey else { return nil }
     let type = unsafe EVP_PKEY_get_base_id(signer)
-    // A signature without a separate hash has the NID of its key type.
+    // For a key type that signs without a separate hash, such as Ed25519, the signature algorithm
+    // has the same NID as the key type.
     var algorithm = type
     let isFound = unsafe OBJ_find_sigid_by_algs(&algorithm, NID_sha256, type) == 1
     guard isFound || [EVP_PKEY_ED25519, EVP_PKEY_ED448].contains(type), let new = unsafe X509_new()

@@ -1,10 +1,10 @@
 import Synchronization
 import Sys
 
-/// Verifies the certificates of all clients, whichever context their connection began with.
+/// Holds the current `ClientTrust`, against which every client certificate is verified.
 ///
-/// All contexts share one store. Reloaded CAs and CRLs therefore apply to connected clients
-/// too, and no context keeps old ones.
+/// The `TLSContext`s from before and after a reload share one store. So reloaded CAs and CRLs also
+/// apply to clients that are already connected, and an old context keeps no old CRLs in memory.
 final class ClientTrustStore: Sendable {
   private let current: Published<ClientTrust>
   /// Replaced values that workers may still be using. Freeing a long CRL would block a worker for
@@ -34,7 +34,8 @@ final class ClientTrustStore: Sendable {
         freesLargeCRL = retired.remove(at: index).hasLargeCRL || freesLargeCRL
       }
     }
-    // The entries of a long CRL are small. malloc would keep their memory for more of them.
+    // A large CRL consists of many small allocations. malloc would keep their memory for reuse
+    // instead of returning it to the kernel.
     if freesLargeCRL { MemoryLimit.returnFreeMemory() }
   }
 }

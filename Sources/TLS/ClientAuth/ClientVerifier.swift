@@ -3,16 +3,23 @@ import Sys
 
 /// Verifies the client certificate of one session: in its handshake, when it resumes, and again
 /// while it stays connected. Confined to the session's thread.
+///
+/// This folder implements client authentication (`--client-ca`). `TLSContext` installs the OpenSSL
+/// callbacks, and each `TLSSession` owns a verifier. The *trust* (`ClientTrust`) is the client CAs
+/// and CRLs. Each reload publishes a new *generation* of the trust in `ClientTrustStore`.
 final class ClientVerifier {
-  /// How often to verify without a reload: the certificate or a CRL may have expired.
+  /// How often a connected client is verified again if there is no reload, because its certificate
+  /// or a CRL may have expired.
   private static let interval = Timeout(seconds: 60)
 
   private let store: ClientTrustStore
   private var verifiedGeneration: UInt64
   private var nextVerification: MonotonicTime
-  /// The certificates that the client sent and its chain did not need, in DER. After a CA rotation,
-  /// a cross-certificate among them may be the only path. Parsed, they would take up to sixty times
-  /// the memory, and anybody can send them along with somebody else's certificate.
+  /// The certificates that the client sent but its chain did not need. They are kept because, after
+  /// a CA rotation, a cross-certificate among them may be the only path to a trusted CA.
+  ///
+  /// They are stored as DER, because parsed certificates take up to sixty times the memory. An
+  /// attacker needs no key to get them stored: sending somebody else's valid certificate is enough.
   private var spareCertificates: [[UInt8]] = []
 
   /// Registers with `ssl`, which must be freed before this object. Nil if out of memory.
@@ -26,10 +33,11 @@ final class ClientVerifier {
     }
   }
 
-  /// See `TLSSession.isClientTrusted`.
+  /// Whether the client would still be accepted: see `TLSSession.isClientTrusted`.
   ///
-  /// After a change of CA, a connection survives if its client sent a cross-certificate of the new
-  /// CA. A resumed session has no chain, so its client gets one `403` and must reconnect.
+  /// After the client CA is replaced, a connection survives if its client sent a cross-certificate
+  /// from the new CA. A resumed session has only the leaf, so its client gets one `403` and must
+  /// reconnect.
   func isTrusted(_ ssl: OpaquePointer, at now: MonotonicTime) -> Bool {
     // Read before verifying, so that a reload in between is noticed the next time.
     let generation = store.generation
@@ -105,7 +113,8 @@ extension ClientVerifier {
       }
     }
 
-  /// Puts the time of the full handshake into a session's first ticket. Later ones inherit it.
+  /// Stores the time of the full handshake in a session's first ticket, for `isRecent`. Tickets
+  /// that are issued at a resumption inherit that time.
   private static let stampTicket: SSL_CTX_generate_session_ticket_fn = { ssl, _ in
     // OpenSSL passes the connection whose ticket it is creating, and copies the bytes.
     if unsafe SSL_session_reused(ssl) == 1 { return 1 }
@@ -113,9 +122,12 @@ extension ClientVerifier {
     return unsafe SSL_SESSION_set1_ticket_appdata(SSL_get_session(ssl), &now, Int64.bitWidth / 8)
   }
 
-  /// Whether the client has proved possession of its key within one ticket lifetime. In TLS 1.3
-  /// each resumption issues a new ticket, so one that was forged with a stolen key would otherwise
-  /// outlive that key for ever (RFC 8446 §4.6.1).
+  /// Whether the session's full handshake, in which the client proved that it has its private key,
+  /// was at most one ticket lifetime ago.
+  ///
+  /// In TLS 1.3, each resumption issues a new ticket. Without this limit, an attacker who forged a
+  /// ticket with a stolen ticket key could go on resuming after that key has expired
+  /// (RFC 8446 §4.6.1).
   private static func isRecent(_ session: OpaquePointer?) -> Bool {
     var bytes: UnsafeMutableRawPointer?
     var count = 0
@@ -128,8 +140,9 @@ extension ClientVerifier {
     return (now - Int64(TicketKeyRing.ticketSeconds)...now + 3600).contains(proved)
   }
 
-  /// Verifies the client certificate in a ticket. If that fails, the client gets a full handshake,
-  /// whose alert says why. A ticket has no intermediates, so a client that needs one never resumes.
+  /// Verifies the client certificate in a ticket. If that fails, the ticket is ignored and a full
+  /// handshake follows, where a rejected client gets an alert with the reason. A ticket stores no
+  /// intermediates, so a client that must send an intermediate never resumes.
   private static let verifyTicket: SSL_CTX_decrypt_session_ticket_fn = {
     ssl, session, _, _, status, _ in
     // OpenSSL passes the connection, and the decrypted session, which owns the certificate.

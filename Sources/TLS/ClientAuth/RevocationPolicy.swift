@@ -1,16 +1,19 @@
 import COpenSSL
 
-/// Decides whether a verified chain is revoked. Nothing else does: OpenSSL only checks that a
-/// usable CRL exists (`verifyCallback`).
+/// Decides whether a verified chain is revoked. Any CRL of the file can revoke a certificate, even
+/// an expired CRL. OpenSSL only checks that a usable CRL exists (see `verifyCallback`).
 ///
-/// OpenSSL's own check consults one CRL per certificate. It prefers an old valid CRL to a newer
-/// invalid one, and misses the several CRLs of one CA that Vault has with performance replication.
-/// It also stops at the first trusted CA, and so misses a revoked CA above that one.
-/// Here, any CRL of the file revokes a certificate, even an expired CRL.
+/// OpenSSL's own revocation check would miss revoked certificates:
+///
+/// - It consults one CRL per certificate, but with performance replication, Vault has several CRLs
+///   for one CA.
+/// - It prefers an old valid CRL to a newer invalid CRL.
+/// - It stops at the first trusted CA, and so misses a revoked CA higher up.
 struct RevocationPolicy: Sendable {
   let crls: [RevocationList]
-  /// The client CAs that descend from a revoked one. Such a CA may have a second certificate that
-  /// is not revoked, so its clients need a whole unrevoked path to a root (RFC 5280 §6.1).
+  /// The client CAs that descend from a revoked CA. A CA can have a second certificate that is not
+  /// revoked, so a client of a tainted CA is accepted if it has a whole unrevoked path to a root
+  /// (RFC 5280 §6.1).
   private let tainted: [Certificate]
   /// The unrevoked roots and their unrevoked descendants; nil if no CA is tainted.
   private let unrevoked: CertificateStore?
@@ -24,9 +27,11 @@ struct RevocationPolicy: Sendable {
       unrevoked = nil
       return
     }
-    // OpenSSL picks the first issuer that fits and does not backtrack, so none may be a dead end.
+    // Store only CAs that lead to a root. OpenSSL picks the first issuer that fits and does not
+    // backtrack, so a CA without such a path could get a good client rejected.
     let roots = others.filter { $0.hasSigned($0) }
-    // Without the flag, a CA's new key that its old key has certified can pass for a root.
+    // The flag makes OpenSSL check a root's own signature. Otherwise it can mistake for a root the
+    // certificate in which a CA's old key signs its new key, because subject and issuer are equal.
     unrevoked = try CertificateStore(
       trusting: roots + Self.descendants(of: roots, among: others),
       flags: X509_V_FLAG_CHECK_SS_SIGNATURE)
@@ -67,11 +72,12 @@ struct RevocationPolicy: Sendable {
     X509_V_ERR_CRL_PATH_VALIDATION_ERROR,
   ]
 
-  /// Overrides these results of OpenSSL's CRL check, so that `isRevoked` decides:
+  /// Makes OpenSSL ignore these errors of its CRL check, so that `isRevoked` decides:
   ///
   /// - The certificate is on the CRL that OpenSSL picked.
-  /// - The CRL is not valid yet: its issuer's clock may be ahead.
-  /// - Any, for the trust anchor: its issuer, and so the key of that CRL, may be absent.
+  /// - The CRL is not valid yet. Its issuer's clock may be ahead.
+  /// - Any CRL error about the trusted CA at the top of the chain. That CA's issuer, whose key
+  ///   would verify the CRL, may be missing from the file.
   /// - An intermediate's issuer has no CRL at all.
   static let verifyCallback: X509_STORE_CTX_verify_cb = { isValid, context in
     // OpenSSL passes the verification in progress, which owns the chain and its certificates.

@@ -6,14 +6,14 @@ package enum Expiring: Hashable, Sendable {
     /// A certificate that the server sends with the leaf.
     case chain
     case clientAuthority = "client_ca"
-    /// An outbound client certificate for Consul or Vault, or one of its chain.
+    /// The client certificate that is presented to Consul or Vault, or a certificate of its chain.
     case outbound = "shown"
     case serverAuthority = "server_ca"
   }
 
   case certificate(Role, path: String, CertificateFacts)
-  /// Of the CAs that verify Consul or the nodes, the one that expires last. `option` is the flag or
-  /// variable that names them, and `path` is nil if that has the PEM text itself.
+  /// The last to expire of the CAs that verify Consul or the nodes. `option` is the flag or
+  /// variable that names these CAs. `path` is nil if the option's value is PEM text.
   case serverAuthority(option: String, path: String?, CertificateFacts)
   /// `issuer` is in RFC 2253 form.
   case revocationList(path: String, issuer: String, lastUpdate: Int64, nextUpdate: Int64)
@@ -45,7 +45,8 @@ package enum Expiring: Hashable, Sendable {
 
   package var lifetimeSeconds: Int64 { max(0, end - start) }
 
-  /// A leaf is renewed in minutes, whereas replacing a CA takes weeks.
+  /// The most days before the expiry at which `lastSixth` can begin. A leaf gets fewer, because it
+  /// is renewed in minutes, whereas replacing a CA takes weeks.
   private var criticalDaysMax: Int64 {
     if case .certificate(.leaf, _, _) = self { 7 } else { 60 }
   }
@@ -75,10 +76,10 @@ package enum Expiring: Hashable, Sendable {
 /// lifetime, because certificates live for years or for hours.
 package enum ExpiryStage: Int, Comparable, Sendable, CaseIterable {
   case farOff
-  /// At most a third of the lifetime, and half a year, is left. An automatic renewal has happened
-  /// by now.
+  /// At most a third of the lifetime is left, and at most 180 days. An automatic renewal should
+  /// have happened by now.
   case lastThird
-  /// At most a sixth of the lifetime, and two months (a week for a leaf), is left.
+  /// At most a sixth of the lifetime is left, and at most 60 days (7 days for a leaf).
   case lastSixth
   case ended
 

@@ -1,11 +1,11 @@
-/// The type of key of each of a service's pairs; nil where it is unknown. A context has one slot for
-/// each type, and a second pair would replace the first without an error.
+/// The key type of each of a service's pairs; nil where it is unknown. The types must differ: an
+/// OpenSSL context holds one pair per key type, and a second pair would silently replace the first.
 package struct KeyTypes {
   private let types: [String?]
 
   package init(_ types: [String?]) { self.types = types }
 
-  /// Two pairs that have one type, by their indices.
+  /// The indices of two pairs with the same key type; nil if there are none.
   var conflict: (first: Int, second: Int)? {
     for (second, type) in types.enumerated() where type != nil {
       if let first = types[..<second].firstIndex(of: type) { return (first, second) }
@@ -13,7 +13,9 @@ package struct KeyTypes {
     return nil
   }
 
-  /// The pairs that must stay as they are in `current`, each with the pair whose type it would have.
+  /// Finds the pairs whose key type must not change from `current`, because two pairs would then
+  /// have the same type. `index` is the pair to reject, and `other` is the pair that it conflicts
+  /// with.
   package func rejectedChanges(since current: KeyTypes) -> [(index: Int, other: Int)] {
     guard let (first, second) = conflict else { return [] }
     let changes = [(index: second, other: first), (index: first, other: second)]

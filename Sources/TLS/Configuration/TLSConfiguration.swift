@@ -1,3 +1,12 @@
+/// The TLS settings of the server: the paths of its files, and its policy.
+///
+/// This folder turns the settings into a `TLSContext`, or into a `TLSError` if they cannot be used.
+/// `TLSOptions` creates the settings. The daemon loads them through `CredentialWatch`, and
+/// `--check-config` and the commands call `load`.
+///
+/// - *Credentials* are a pair: a certificate chain and its key.
+/// - The *policy* is the TLS versions, ciphers and key exchange groups.
+/// - A *context* is the loaded files and the policy, from which sessions are created.
 package struct TLSConfiguration: Equatable, Sendable {
   /// The paths of a PEM certificate chain, in any order, and of its PEM key.
   package struct CredentialPaths: Equatable, Sendable {
@@ -20,9 +29,11 @@ package struct TLSConfiguration: Equatable, Sendable {
   package var clients: ClientVerification?
   /// Session ticket keys that several servers share; nil for random keys of this process.
   package var ticketKeyPath: String?
-  /// Where this process keeps its random ticket keys for the next one.
+  /// The file in which this process saves its random ticket keys for the next process; nil if they
+  /// are not saved.
   package var ticketStatePath: String?
-  /// CAs whose roots clients probably trust, beside the system's. They are read when needed.
+  /// The CAs of the Vault nodes. The checks of a chain assume that clients trust the roots among
+  /// them, as well as the system's roots. The CAs are read only when a check needs them.
   package var knownRoots: ServerAuthorities?
 
   package init(
@@ -37,13 +48,15 @@ package struct TLSConfiguration: Equatable, Sendable {
     self.ticketStatePath = ticketStatePath
   }
 
-  /// The paths of all files that others write, in order to watch them.
+  /// The files to watch for changes. The ticket state file is omitted, because the daemon writes
+  /// it.
   package var paths: [String] {
     let more = [clients?.authoritiesPath, clients?.revocationListsPath, ticketKeyPath]
     return credentials.flatMap { [$0.certificate, $0.key] } + more.compactMap { $0 }
   }
 
-  /// This takes milliseconds, and seconds with long CRLs: do not call it on a worker's thread.
+  /// Reads the files and creates a context. This takes milliseconds, or seconds with large CRLs, so
+  /// do not call it on a worker's thread.
   ///
   /// - Parameter tickets: receives the keys of the ticket key file, but only if all other files can
   ///   be used.
@@ -52,7 +65,7 @@ package struct TLSConfiguration: Equatable, Sendable {
     try CredentialWatch(self, tickets: tickets).contexts.load()
   }
 
-  /// What is wrong with each file by itself, where `load` stops at the first error.
+  /// The errors from reading each file on its own. `load` reports only the first error.
   package var fileErrors: [TLSError] {
     var errors: [TLSError] = []
     func check(_ path: String?, _ read: (String) throws(TLSError) -> Void) {
@@ -89,7 +102,7 @@ package struct ClientVerification: Equatable, Sendable {
   /// A file with the CA certificates. Each one is trusted by itself, even if it is not
   /// a root, and its name is sent to clients as a hint.
   package var authoritiesPath: String
-  /// Must contain a CRL of each CA that signs client certificates; nil for no revocation check.
+  /// A file with a CRL from each CA that signs client certificates; nil for no revocation check.
   package var revocationListsPath: String?
   /// The maximum number of intermediates between the client's certificate and a trusted one.
   package var depth: Int
@@ -103,7 +116,9 @@ package struct ClientVerification: Equatable, Sendable {
     self.depth = depth
   }
 
-  /// - Throws: `.unusable` if their names are too long for a handshake; otherwise why the file
+  /// Reads the client CAs.
+  ///
+  /// - Throws: `.unusable` if the CAs' names are too long for a handshake; otherwise why the file
   ///   cannot be read.
   func readAuthorities() throws(TLSError) -> (content: CertificateChain, skipped: [TLSWarning]) {
     let file = try PEMFile(path: authoritiesPath)
@@ -121,7 +136,7 @@ package struct ClientVerification: Equatable, Sendable {
       reason: "its CA names take \(bytes) bytes; a handshake has room for \(namesBytesMax)")
   }
 
-  /// Empty if no file is configured.
+  /// Reads the CRLs. Both lists are empty if no CRL file is configured.
   func readRevocationLists(
     of authorities: CertificateChain
   ) throws(TLSError) -> (content: [RevocationList], skipped: [TLSWarning]) {

@@ -67,7 +67,8 @@ package final class TLSContext: @unchecked Sendable {
 
   /// Checks whether OpenSSL accepts a pair under `policy`, whatever the other pairs are.
   ///
-  /// - Throws: that the pair is too weak or unusable; `.policy` or `.weakPolicy` for the policy.
+  /// - Throws: why the pair is too weak or unusable, or `.policy` or `.weakPolicy` if the policy
+  ///   itself cannot be used.
   static func check(_ pair: TLSCredentials, under policy: TLSPolicy) throws(TLSError) {
     guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { throw .fromErrorQueue() }
     // No other code has a pointer to the context.
@@ -110,10 +111,10 @@ extension TLSContext {
     credentials.flatMap { $0.verdict(at: now).rejections }
   }
 
-  /// Each certificate as the successor of the chain in a file. A file that is missing or unusable
-  /// counts as no predecessor.
+  /// Describes each of this context's pairs as a replacement for the chain at `path`. If that file
+  /// is missing or unusable, the replacements have no current chain.
   ///
-  /// - Throws: that the file exists, but cannot be read.
+  /// - Throws: if the file exists but cannot be read.
   package func replacements(of path: String, isClientCertificate: Bool) throws(TLSError)
     -> [Replacement]
   {
@@ -179,7 +180,8 @@ extension TLSContext {
 
   private var trial: TrialHandshake { TrialHandshake(credentials: credentials, policy: policy) }
 
-  /// Only uncommon settings are worth a handshake at each start, to see whether clients can connect.
+  /// Whether ordinary clients might be unable to connect: AES-128-GCM is off in TLS 1.3, or no key
+  /// is RSA or P-256. Only then are the settings worth a trial handshake at each start.
   private var hasUncommonSettings: Bool {
     !policy.cipherSuites.split(separator: ":").contains("TLS_AES_128_GCM_SHA256")
       || !facts.contains { $0.key.hasPrefix("RSA") || $0.key.hasSuffix("P-256") }
@@ -212,9 +214,9 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
   unsafe copenssl_set_behaviour(context)
   unsafe copenssl_reject_compressed_certificates(context)
   unsafe copenssl_set_peer_certificate_bytes(context, CertificateMessage.clientBytesMax)
-  // One ticket is enough for a client that returns, and a second one costs as much as the first. A
-  // sent record has at most 4 KiB, which is enough for a certificate chain or eight redirects, and
-  // keeps the send buffers of OpenSSL small.
+  // Issue one ticket per handshake: that is enough for a returning client, and a second would
+  // double the cost. Limit sent records to 4 KiB, which keeps OpenSSL's send buffers small and
+  // still fits a certificate chain or eight redirects.
   guard unsafe SSL_CTX_set_num_tickets(context, 1) == 1,
     unsafe SSL_CTX_set_max_early_data(context, 0) == 1,
     unsafe copenssl_set_send_bytes(context, 4096) == 1
@@ -224,10 +226,13 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
   unsafe TLSContext.limitClientHellos(of: context)
 }
 
-/// A ticket resumes a session only in a context with the same ID. It covers the client CAs and the
-/// policy, which otherwise would not apply to resumed sessions. It also covers the server's names:
-/// a client that resumes sees no certificate, and would mistake any server with the same ticket
-/// keys for the one that it has verified (RFC 8446 §4.6.1).
+/// Sets the context's session ID. A ticket resumes a session only in a context with the same ID.
+/// The ID is a hash of:
+///
+/// - The client CAs and the policy. Otherwise a change of these would not apply to resumed
+///   sessions.
+/// - The server's names. A resuming client sees no certificate, so it would mistake any server with
+///   the same ticket keys for the server that it has verified (RFC 8446 §4.6.1).
 private func setSessionIDContext(
   _ context: OpaquePointer, _ credentials: [TLSCredentials], _ policy: TLSPolicy,
   _ clients: ClientTrust?

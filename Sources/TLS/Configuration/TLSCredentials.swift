@@ -8,11 +8,11 @@ final class TLSCredentials: Sendable {
   let keyPath: String
   let facts: CertificateFacts
 
-  /// The whole file, which is what every verdict is about.
+  /// All certificates of the file, leaf first. `verdict` checks this chain.
   let chain: CertificateChain
-  /// What a handshake has of it.
+  /// The certificates that a handshake sends: `chain` without its cross-signed roots.
   let sentChain: CertificateChain
-  /// The last different chain that was served in its place.
+  /// The chain that was served before `chain` replaced it; nil if there was none.
   private let previousChain: CertificateChain?
   let roots: KnownRoots
   private let key: PrivateKey
@@ -58,13 +58,15 @@ final class TLSCredentials: Sendable {
       skipped = file.skipped(reading: [.certificate, .privateKey])
       return
     }
-    // Vault Agent keeps the certificate beside the key, to know when to renew it.
+    // Do not warn about certificates in the key file that the chain has too. Vault Agent keeps the
+    // certificate beside the key, to know when to renew it.
     let repeats = (try? keyFile.certificates())?.certificates.allSatisfy { other in
       chain.certificates.contains(where: other.isSame)
     }
     let keyFileKinds: [PEMFile.Kind] =
       repeats == true ? [.privateKey, .certificate] : [.privateKey]
-    // HAProxy's file has both the chain and the key, and set-up makes both copies from that file.
+    // Do not warn if the chain file repeats the key. A file for HAProxy has both chain and key, and
+    // the setup command makes both installed copies from that file.
     let repeatsKey = (try? file.privateKey(for: chain.leaf)).map(key.isSame) ?? false
     let chainFileKinds: [PEMFile.Kind] = repeatsKey ? [.certificate, .privateKey] : [.certificate]
     skipped = file.skipped(reading: chainFileKinds) + keyFile.skipped(reading: keyFileKinds)
@@ -105,7 +107,7 @@ final class TLSCredentials: Sendable {
     ERR_clear_error()
     // The context takes its own references.
     let leaf = unsafe chain.leaf.pointer
-    // Without a chain, a client's context completes one from its CAs.
+    // Pass nil for a lone leaf, so that an outbound context completes the chain from its CAs.
     let issuers = unsafe sentChain.certificates.count > 1 ? stack.pointer : nil
     defer { withExtendedLifetime(stack) {} }
     if unsafe SSL_CTX_use_cert_and_key(context, leaf, key.pointer, issuers, 1) == 1 { return }
@@ -119,12 +121,13 @@ final class TLSCredentials: Sendable {
     throw try unsafe weakness(error, in: context)
   }
 
-  /// Names the certificate that the context's security level rejects, which OpenSSL's error does not.
-  /// OpenSSL checks the leaf, and then the others in their order.
+  /// Returns an error that names the certificate which the context's security level rejects.
+  /// OpenSSL's own error does not name it. OpenSSL checks the leaf first, and then the chain in
+  /// order.
   ///
-  /// OpenSSL 3.0.20 applies the level to signatures too, and 3.5.9 does not. With the former, a
-  /// SHA-1 signature on any certificate but a root fails a start. With the latter,
-  /// `CertificateVerdict` decides.
+  /// OpenSSL 3.0.20 applies the level to signatures too, so a SHA-1 signature on any certificate
+  /// but a root fails a start. OpenSSL 3.5.9 does not, and leaves signatures to
+  /// `CertificateVerdict`.
   private func weakness(_ error: OpenSSLError, in context: OpaquePointer) throws(TLSError)
     -> TLSError
   {
@@ -139,7 +142,8 @@ final class TLSCredentials: Sendable {
     return .tooWeak(path: certificatePath, reason: error.text)
   }
 
-  /// Tries them in a session, which has the context's security level, and leaves the context as it is.
+  /// Whether the context's security level accepts the leaf with `others` as its chain. The test
+  /// uses a temporary session, so that the context is not changed.
   private func accepts(leafWith others: [Certificate], in context: OpaquePointer) throws(TLSError)
     -> Bool
   {

@@ -1,6 +1,6 @@
 package import Sys
 
-/// Why the TLS files or the policy cannot be used. Every case names the file or the option that is
+/// Why the TLS files or the policy cannot be used. Most cases name the file or the option that is
 /// wrong.
 package enum TLSError: Error, Equatable, Sendable {
   case file(path: String, FileContents.Failure)
@@ -11,10 +11,10 @@ package enum TLSError: Error, Equatable, Sendable {
   case notPEM(path: String, expected: String, found: String? = nil)
   /// A PEM block of the expected kind is truncated or corrupt.
   case damaged(path: String, reason: String)
-  /// A daemon cannot prompt for the password.
+  /// The key is encrypted, and a daemon cannot prompt for the password.
   case encryptedKey(path: String)
-  /// With `hasMoreKeys`, the key's file has further keys, which were not tried. With `hasNoLeaf`, the
-  /// certificate's file has only a leaf's issuers, so no key would do.
+  /// The key belongs to no leaf in the certificate file. `hasMoreKeys` means that the key file has
+  /// further keys, which were not tried. `hasNoLeaf` means that the certificate file has only CAs.
   case keyMismatch(
     certificatePath: String, keyPath: String, hasMoreKeys: Bool = false, hasNoLeaf: Bool = false)
   /// Two pairs have keys of the same type, but a context can serve only one key of each type.
@@ -22,10 +22,11 @@ package enum TLSError: Error, Equatable, Sendable {
   case ticketKeys(path: String, reason: String)
   /// OpenSSL's security level (2 or higher) rejects the leaf's key or signature.
   case tooWeak(path: String, reason: String)
-  /// The same for another certificate of the chain, which clients may or may not need.
+  /// The security level rejects a certificate other than the leaf. Clients may not need that
+  /// certificate.
   case weakChainCertificate(path: String, subject: String, serial: String, reason: String)
   case unusable(path: String, reason: String)
-  /// Why a reload keeps the old chain.
+  /// A reload has rejected the new chain for this fault, and the old chain is still served.
   case worseThanServed(PairFault)
   case policy(option: String, value: String)
   /// A policy option lowers OpenSSL's security level below 2, or allows ciphers without
@@ -34,7 +35,8 @@ package enum TLSError: Error, Equatable, Sendable {
   /// OpenSSL is out of memory, or has a bug.
   case library(reason: String)
 
-  /// For a call that fails only for lack of memory or by a bug. Empties OpenSSL's error queue.
+  /// The error for an OpenSSL call that can fail only for lack of memory or by a bug. Empties
+  /// OpenSSL's error queue.
   static func fromErrorQueue() -> TLSError {
     .library(reason: OpenSSLError.takeFirst()?.text ?? "out of memory")
   }

@@ -12,13 +12,14 @@ package struct TLSPolicy: Equatable, Sendable {
 
   /// The oldest version that the server accepts; the newest is always TLS 1.3.
   package var minimumVersion: TLSVersion
-  /// The operator has chosen it with `--tls-min`.
+  /// Whether the operator has set `minimumVersion` with `--tls-min`.
   package var isMinimumVersionExplicit = false
   /// TLS 1.2 ciphers in OpenSSL's notation or by their IANA names, the preferred one first.
   package var ciphers: String
   /// TLS 1.3 cipher suites, the preferred one first.
   package var cipherSuites: String
-  /// Key exchange groups, the preferred one first; nil for Mozilla's that this OpenSSL knows.
+  /// Key exchange groups, the preferred one first. Nil selects each of `mozillasGroups` that this
+  /// OpenSSL supports.
   package var groups: String?
 
   /// One of Mozilla's policies: only ephemeral ECDH and authenticated encryption.
@@ -40,7 +41,7 @@ package struct TLSPolicy: Equatable, Sendable {
   /// Mozilla's groups. The first one is post-quantum and needs OpenSSL 3.5. The second one is
   /// missing if OpenSSL allows only approved algorithms (FIPS 140).
   private static let mozillasGroups = ["X25519MLKEM768", "X25519", "prime256v1", "secp384r1"]
-  /// No client is served below this level, whatever a cipher list says.
+  /// The lowest OpenSSL security level that the server allows, whatever a cipher list says.
   private static let securityLevelMin: Int32 = 2
 
   var identity: String {
@@ -49,8 +50,8 @@ package struct TLSPolicy: Equatable, Sendable {
 
   private var cipherItems: [Substring] { ciphers.split { ":, ;".contains($0) } }
 
-  /// An item of a cipher list, with OpenSSL's name in place of IANA's, which Vault's
-  /// `tls_cipher_suites` has. OpenSSL itself accepts those only from 3.2 on.
+  /// Translates an IANA name in an item of a cipher list to OpenSSL's name. Vault's
+  /// `tls_cipher_suites` uses IANA names, which OpenSSL accepts only from 3.2 on.
   private static func openSSLItem(_ item: Substring) -> String {
     let name = item.drop(while: "!-+".contains)
     // Go, and so Vault, also names the ChaCha20 suites without their hash.
@@ -60,8 +61,9 @@ package struct TLSPolicy: Equatable, Sendable {
     return found == "(NONE)" ? String(item) : item.dropLast(name.count) + found
   }
 
-  /// A warning for each name in the operator's lists that selects nothing. OpenSSL rejects a list
-  /// only if none of its names does. Exclusions may name what this OpenSSL no longer has.
+  /// A warning for each name in the operator's lists that selects no cipher. OpenSSL ignores such a
+  /// name, unless the whole list selects nothing. Exclusions such as `!RC4` are not checked,
+  /// because they may name ciphers that this OpenSSL no longer has.
   var unknownCiphers: [TLSWarning] {
     if ciphers == Self.intermediate.ciphers, cipherSuites == Self.intermediate.cipherSuites {
       return []
@@ -82,13 +84,13 @@ package struct TLSPolicy: Equatable, Sendable {
       + unknownTLS13.map { .unknownCipher(option: "--tls-ciphersuites", name: String($0)) }
   }
 
-  /// Whether a default of ours allows TLS 1.2 although the host's openssl.cnf does not.
+  /// Whether the default minimum version allows TLS 1.2 although the host's openssl.cnf does not.
   var overridesHostMinimum: Bool {
     guard minimumVersion == .tls12, !isMinimumVersionExplicit else { return false }
     // The context is used only here.
     guard let context = unsafe SSL_CTX_new(TLS_server_method()) else { return false }
     defer { unsafe SSL_CTX_free(context) }
-    // `Protocol = -TLSv1.2`, unlike `MinProtocol`, stays in effect.
+    // The policy overrides `MinProtocol` in openssl.cnf, but not `Protocol = -TLSv1.2`.
     let isDisabled = unsafe copenssl_is_version_disabled(context, TLSVersion.tls12.rawValue) == 1
     let hostMinimum = unsafe copenssl_minimum_version(context)
     return hostMinimum == TLSVersion.tls13.rawValue && !isDisabled
@@ -120,7 +122,8 @@ package struct TLSPolicy: Equatable, Sendable {
     guard unsafe SSL_CTX_get_security_level(context) >= Self.securityLevelMin,
       unsafe !Cipher.all(in: context).contains(where: \.isAnonymousOrUnencrypted)
     else { throw .weakPolicy(option: "--tls-ciphers", value: ciphers) }
-    // OpenSSL accepts an empty list, and names of TLS 1.2. No handshake of TLS 1.3 succeeds then.
+    // Require a TLS 1.3 suite. OpenSSL also accepts an empty list, or only TLS 1.2 names, and then
+    // every TLS 1.3 handshake fails.
     guard unsafe SSL_CTX_set_ciphersuites(context, cipherSuites) == 1,
       unsafe Cipher.all(in: context).contains(where: \.isTLS13)
     else {
@@ -132,8 +135,9 @@ package struct TLSPolicy: Equatable, Sendable {
     }
     // OpenSSL rejects a whole list if it does not know one name in it, so each name is tried alone.
     let known = Self.mozillasGroups.filter { unsafe copenssl_set_groups(context, $0) == 1 }
-    // A client that knows a group before a slash gets it, even if it has sent only a key share for
-    // a later one, and so needs another round trip (SSL_CTX_set1_groups_list(3)).
+    // A slash after the post-quantum group makes the server choose that group whenever the client
+    // supports it. If the client sent a key share only for another group, this costs a round trip
+    // (SSL_CTX_set1_groups_list(3)).
     let separated = known.map { $0 + ($0 == TLSGroup.x25519MLKEM768.rawValue ? "/" : ":") }
     let list = String(separated.joined().dropLast())
     if !known.isEmpty, unsafe copenssl_set_groups(context, list) == 1 { return list }
@@ -163,7 +167,7 @@ package enum TLSVersion: Int32, Comparable, Sendable, CaseIterable {
   }
 }
 
-/// The key exchange groups that metrics and the log distinguish, by their names there.
+/// The key exchange groups that metrics and the log distinguish. The raw value is the label.
 package enum TLSGroup: String, CaseIterable, Sendable {
   case x25519MLKEM768 = "X25519MLKEM768"
   case p256MLKEM768 = "SecP256r1MLKEM768"

@@ -7,27 +7,30 @@ package enum TLSWarning: Hashable, Sendable {
   case skippedFile(String)
   case noAuthorities(path: String)
   case unknownCipher(option: String, name: String)
-  /// Different certificates have the key. The serial number and the date are the served one's.
+  /// Several different certificates in the file match the key. `serial` and `notAfter` describe the
+  /// served certificate.
   case severalLeaves(path: String, serial: String, notAfter: Int64)
-  /// The certificates are not one path, or they would have been sorted.
+  /// The issuer of `subject` is in the file, but does not follow it. The chain was not sorted,
+  /// because its certificates do not form a single path.
   case chainOutOfOrder(path: String, subject: String)
   case missingIssuer(path: String, subject: String, issuer: String)
   case chainTooLarge(path: String, bytes: Int)
   case lostCrossCertificate(path: String, root: String)
-  /// The file lacks the issuer of an intermediate, which is followed by `next`. Whether clients need
-  /// that issuer is unknown: it may be their root.
+  /// The intermediate `subject` is followed by `next`, and its issuer is not in the file. Clients
+  /// may not need that issuer, since it may be their root.
   case gapOrSpare(path: String, subject: String, issuer: String, next: String)
   case expired(path: String, subject: String, notAfter: Int64)
   case notYetValid(path: String, subject: String, notBefore: Int64)
-  /// Clients have ignored the common name for years.
+  /// The leaf has no DNS name or IP address as an alternative name. Clients ignore the common name.
   case noSubjectAlternativeName(path: String)
   /// A certificate is expired or not valid yet, and the chain reaches a root without it.
   case invalidSpare(path: String, subject: String)
-  /// `reason` is OpenSSL's text.
+  /// OpenSSL fails to verify the chain. `reason` is OpenSSL's text.
   case unverified(path: String, subject: String, reason: String)
-  /// The same, with `X509_V_FLAG_X509_STRICT` only.
+  /// OpenSSL fails to verify the chain, but only with `X509_V_FLAG_X509_STRICT`.
   case notStrictlyValid(path: String, subject: String, reason: String)
-  /// The system's CAs verify the previous chain. This one ends below `issuer`.
+  /// The system's CAs verify the previous chain, but not the new chain, whose top certificate was
+  /// issued by `issuer`.
   case lostSystemTrust(path: String, issuer: String)
   case rejectedByGo(path: String, subject: String, rule: GoRule)
   /// The leaf has its CA's subject, and no key identifier tells the two apart.
@@ -35,9 +38,9 @@ package enum TLSWarning: Hashable, Sendable {
   case rejectedBySome(path: String, trait: String)
   /// A reload keeps the previous certificate until the new one is valid.
   case renewalWaits(path: String, until: Int64)
-  /// The previous leaf was valid for these DNS names or IP addresses.
+  /// The new leaf lacks these DNS names or IP addresses, which the previous leaf had.
   case lostNames(path: String, names: [String])
-  /// The host's openssl.cnf asks for TLS 1.3, and nobody has asked us for 1.2.
+  /// TLS 1.2 is served by default, although the host's openssl.cnf requires TLS 1.3.
   case hostMinimumOverridden
   case noCipherForKeys
   case noCommonGroup(TLSVersion)
@@ -47,14 +50,17 @@ package enum TLSWarning: Hashable, Sendable {
   case weakCiphers(names: [String])
   case revocationListExpired(path: String, issuer: String, nextUpdate: Int64)
   case revocationListsRemoved(path: String, issuer: String)
-  /// No CA of the file has its key any more, though one may have its name.
+  /// After a reload, no CA in the file has the key of `authority`, though a CA may have its name.
   case clientAuthorityRemoved(path: String, authority: String)
-  /// No client CA has signed a CRL, and it is too long to be verified in each handshake.
+  /// A CRL is not used: no client CA has signed it, and it is too large to verify in each
+  /// handshake.
   case revocationListUnverified(path: String, issuer: String)
-  /// Because of the CA itself or of its CRL. `reason` is OpenSSL's text.
+  /// The clients of `authority` are rejected, because of a fault in that CA or its CRL. `reason` is
+  /// OpenSSL's text.
   case clientsRejected(path: String, authority: String, serial: String, reason: String)
 
-  /// A running server logs expiries separately: see `ExpiryStage`.
+  /// Whether this warning reports an expiry. The daemon omits these, because it logs expiries by
+  /// `ExpiryStage`.
   package var isExpiry: Bool {
     switch self {
     case .expired, .revocationListExpired: true

@@ -1,20 +1,21 @@
 import COpenSSL
 
-/// A handshake in memory with a client that offers what Go does. It shows which key exchange group
-/// is negotiated, since the rules for that choice depend on OpenSSL's version.
+/// An in-memory handshake with a client that offers the same groups as Go's TLS client. It shows
+/// which key exchange group is negotiated, since the rules for that choice depend on OpenSSL's
+/// version.
 struct TrialHandshake {
   let credentials: [TLSCredentials]
   let policy: TLSPolicy
 
   /// - Returns: nil if the handshake fails.
   func negotiatedGroup(upTo version: TLSVersion) -> String? {
-    // The callbacks of the real context need a `SocketBIO`. All that is created here is freed here,
-    // and the sessions own the two ends of the pipe.
+    // Use a bare context, because the real context's callbacks need a `SocketBIO`. Everything
+    // created here is freed here, and the two sessions own the BIOs that connect them.
     guard let bare = unsafe SSL_CTX_new(TLS_method()) else { return "unknown" }
     defer { unsafe SSL_CTX_free(bare) }
     defer { ERR_clear_error() }
-    // `*` marks the key shares that are sent. OpenSSL before 3.5 rejects the first list, and with
-    // FIPS 140 also the second one.
+    // The client uses the first of these lists that OpenSSL accepts. `*` marks a group whose key
+    // share is sent. OpenSSL before 3.5 rejects the first list, and with FIPS 140 also the second.
     let groupLists = ["*X25519MLKEM768:*X25519:", "X25519:", ""]
     // Policy and certificates were accepted by `TLSContext`, so only an allocation can fail.
     do {
@@ -26,7 +27,8 @@ struct TrialHandshake {
     unsafe copenssl_set_behaviour(bare)
     let server = unsafe SSL_new(bare)
     defer { unsafe SSL_free(server) }
-    // Without a list of its own, the server would follow the context's, which changes below.
+    // Give the server its own list of suites. Otherwise it would use the context's list, which is
+    // changed below for the client.
     _ = unsafe SSL_set_ciphersuites(server, policy.cipherSuites)
     for list in groupLists {
       let result = unsafe copenssl_set_groups(bare, list + "P-256:P-384:P-521")

@@ -1,20 +1,28 @@
 import COpenSSL
 
-/// The message in which a peer sends its certificates. OpenSSL parses all of them before it
-/// verifies anything, so what they cost must be limited before.
+/// Checks the Certificate message of a client or a server before OpenSSL parses it. OpenSSL parses
+/// every certificate before it verifies any, so even an untrusted peer can cause that work.
 ///
-/// Certificates that define an elliptic curve of their own, which RFC 5480 §2.1.1 forbids, are
-/// rejected: a chosen curve takes OpenSSL a second for each certificate. So are more than ten
-/// certificates: a hundred small ones keep a worker busy for a tenth of a second.
+/// This folder checks what a peer sends early in a handshake, mainly to limit its cost in CPU time
+/// and memory. `TLSContext` installs the checks as OpenSSL callbacks. `limitServerMessages` applies
+/// this type's check to connections to Consul and the nodes.
+///
+/// A message is rejected if:
+///
+/// - A certificate defines its own elliptic curve, which RFC 5480 §2.1.1 forbids. A crafted curve
+///   costs OpenSSL a second for each certificate.
+/// - It has more than ten certificates. A hundred small certificates keep a worker busy for a tenth
+///   of a second.
 enum CertificateMessage {
   /// The maximum size in bytes of a client's message: about eight certificates.
   static let clientBytesMax = 16 << 10
-  /// The same for a server's: enough for a chain with post-quantum signatures.
+  /// The maximum size in bytes of a server's message: enough for a chain with post-quantum
+  /// signatures.
   static let serverBytesMax = 32 << 10
   private static let certificatesMax = 10
 
-  /// The beginning of the object identifiers that only such a definition contains (1.2.840.10045.1,
-  /// RFC 3279 §2.3.5).
+  /// The prefix of the object identifiers for a curve's field type (1.2.840.10045.1,
+  /// RFC 3279 §2.3.5). Only a certificate that defines its own curve has such an identifier.
   private static let fieldType: [UInt8] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x01]
 
   /// A message callback (SSL_set_msg_callback(3)), which sees each message before it is parsed.
@@ -60,7 +68,8 @@ enum CertificateMessage {
     }
   }
 
-  /// RFC 5246 §7.4.2, RFC 8446 §4.4.2. A malformed message is left for OpenSSL to reject.
+  /// Counts the certificates in a message (RFC 5246 §7.4.2, RFC 8446 §4.4.2). A malformed message
+  /// is left for OpenSSL to reject.
   private static func certificateCount(_ message: [UInt8], isTLS13: Bool) -> Int {
     /// The offset after a field that begins with its length.
     func end(of start: Int, lengthBytes: Int) -> Int {
@@ -80,22 +89,24 @@ enum CertificateMessage {
     return count
   }
 
-  /// A message callback cannot fail, so the rejection takes two steps.
+  /// Makes the handshake fail. A message callback cannot return an error, so this takes two steps:
+  /// it marks the session as rejected, and then corrupts the message.
   private static func reject(
     _ message: UnsafeRawBufferPointer, of ssl: OpaquePointer?, _ library: Int32, _ reason: Int32
   ) {
     // The first error in the queue is the one that is reported.
     copenssl_raise(library, reason)
-    // This step guarantees the rejection: `admit` fails on the mark, and SSL_VERIFY_PEER makes that
-    // fatal even where verification is off. The caller's session is valid.
+    // Step 1 guarantees the rejection. `admit` fails when it finds this verify result, and
+    // SSL_VERIFY_PEER makes that failure fatal even if verification was off. The caller's session
+    // is valid.
     if let ssl = unsafe ssl {
       unsafe SSL_set_verify_result(ssl, Int(X509_V_ERR_APPLICATION_VERIFICATION))
       unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)
     }
-    // This step only saves the cost of parsing, by making the list longer than its message. The
-    // pointer is const, but the memory is the session's heap buffer, with more than 7 bytes. No
-    // API can fail a handshake between reading and parsing; `CertificateMessageTests` checks that
-    // OpenSSL parses this very buffer.
+    // Step 2 only saves the cost of parsing: it overwrites a length field, so that OpenSSL finds
+    // the message malformed. No API can fail a handshake between reading and parsing. The pointer
+    // is const, but the memory is the session's heap buffer, with more than 7 bytes.
+    // `CertificateMessageTests` checks that OpenSSL parses this same buffer.
     let bytes = unsafe UnsafeMutableRawBufferPointer(mutating: message)
     for index in 4..<7 { unsafe bytes[index] = 0xff }
   }

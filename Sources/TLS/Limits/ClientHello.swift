@@ -31,7 +31,8 @@ extension TLSContext {
   /// whole trust store.
   private static let authoritiesMax = 256
   private static let authorityBytesMax = 16 << 10
-  /// Bytes that name OCSP responders (RFC 6066 §8). Clients name none, which takes 5 bytes.
+  /// The maximum size of the extension that names OCSP responders (RFC 6066 §8). Real clients name
+  /// no responder, which takes 5 bytes.
   private static let responderBytesMax = 64
   /// Sessions that the client offers to resume. OpenSSL tries to decrypt each ticket.
   private static let offeredSessionsMax = 8

@@ -9,7 +9,8 @@ enum FirstRecord: Int32 {
   case proxyHeader
   case notTLS
 
-  /// Nil if the second byte is the major version of every TLS and SSL 3 record (RFC 8446 §5.1).
+  /// Nil if the header looks like TLS: its second byte is 3, the major version of every TLS and SSL
+  /// 3 record (RFC 8446 §5.1).
   init?(header: InlineArray<5, UInt8>) {
     if header[1] == 3 { return nil }
     // "PROXY" of version 1, and the first 5 bytes of the signature of version 2.
@@ -25,8 +26,9 @@ enum FirstRecord: Int32 {
     }
   }
 
-  /// Makes OpenSSL pass the first record header of each session of `context` to this type. The
-  /// certificates that a client sends go to `CertificateMessage`.
+  /// Installs a message callback that checks the first record header of each session of `context`.
+  /// The callback then removes itself, or hands over to `CertificateMessage.check` if client
+  /// certificates are requested.
   static func install(in context: OpaquePointer) {
     // The callbacks are C functions that capture nothing, and exist as long as the program.
     unsafe SSL_CTX_set_msg_callback(context) { isWritten, _, contentType, bytes, count, ssl, _ in

@@ -11,17 +11,20 @@ package import Sys
 @safe
 package final class SocketBIO {
   /// The maximum number of steps that OpenSSL's state machine may take for one connection after the
-  /// handshake. A key update takes 3 steps, or 5 if the client asks for the server's key update
-  /// too: the 22nd, or the 14th, is one too many. Each one costs the server a key derivation or a
-  /// message and serves no purpose, and no client needs a dozen.
+  /// handshake. This limits key updates, each of which costs the server a key derivation or a
+  /// message. No real client needs a dozen.
+  ///
+  /// A key update takes 3 steps, so 21 are allowed. If the client also asks the server to update
+  /// its key, an update takes 5 steps, and 13 are allowed.
   package static let idleMessagesMax = 64
 
   /// The maximum number of bytes that a client may send before the server responds to its
   /// ClientHello. Post-quantum key shares, a ticket that contains a client certificate, and the
-  /// bytes that are read ahead come to half of it.
+  /// bytes that are read ahead together take half of this limit.
   static let helloBytesMax = 48 << 10
-  /// The same for the whole handshake, with the client's certificates, and 16 KiB of early data
-  /// that is skipped. OpenSSL would skip empty records of those without end (RFC 8446 §4.2.10).
+  /// The maximum number of bytes that a client may send in the whole handshake. It allows for the
+  /// client's certificates, and for 16 KiB of early data, which OpenSSL skips (RFC 8446 §4.2.10).
+  /// Without this limit, OpenSSL would skip empty records of early data forever.
   static let handshakeBytesMax = 96 << 10
 
   /// A non-blocking stream socket. Its owner keeps it open as long as the session exists.
@@ -45,7 +48,8 @@ package final class SocketBIO {
   private var ssl: OpaquePointer?
   /// The session tried to write more than the send buffer may contain.
   private(set) var hasOverflowed = false
-  /// Steps after the handshake for messages without application data.
+  /// The steps that OpenSSL has taken since the handshake for *idle messages*, which carry no
+  /// application data.
   private var idleMessages = 0
 
   /// - Parameters:
@@ -60,16 +64,17 @@ package final class SocketBIO {
   package var hasReceived: Bool { handshakeBytes > 0 }
 
   /// Whether the server has sent its ServerHello. A HelloRetryRequest (RFC 8446 §4.1.4) does not
-  /// count. `SSL_get_state` cannot tell: OpenSSL 3.2 renumbered the states, and the library may be
-  /// newer than our headers.
+  /// count. `SSL_get_state` is not used, because OpenSSL 3.2 renumbered the states, and the library
+  /// may be newer than the headers that this program was built with.
   package var hasSentServerHello: Bool {
     // `destroy` clears the pointer before the session is freed.
     guard let ssl = unsafe ssl else { return false }
-    // With a count of 0, OpenSSL writes nothing and returns the length of the Finished that it
-    // sent. In TLS 1.3 and in a resumption, that comes with the ServerHello.
+    // With a count of 0, OpenSSL writes nothing and returns the length of the Finished message that
+    // the server has sent. In TLS 1.3 and in a resumption, Finished is sent with the ServerHello.
     var unused: UInt8 = 0
     if unsafe SSL_get_finished(ssl, &unused, 0) > 0 { return true }
-    // TLS 1.2 chooses the cipher and responds in one step.
+    // In a full TLS 1.2 handshake, OpenSSL chooses the cipher and sends the ServerHello in one
+    // step.
     return unsafe SSL_version(ssl) != TLS1_3_VERSION && SSL_get_pending_cipher(ssl) != nil
   }
 
@@ -170,8 +175,8 @@ extension SocketBIO {
     return true
   }
 
-  /// Passes the object behind an OpenSSL BIO that `attach` created to `body`; returns nil if the
-  /// BIO has none.
+  /// Calls `body` with the `SocketBIO` of a BIO that `attach` created. Returns nil if the BIO has
+  /// no `SocketBIO`.
   @inline(__always)
   static func with<Result>(
     _ bio: OpaquePointer?, _ body: (SocketBIO) -> Result
@@ -260,8 +265,8 @@ extension SocketBIO {
         return 1
       }
 
-  /// Supports two commands. Flushing succeeds at once, because this BIO has no buffer of its own.
-  /// The other one reports whether the peer has closed its side.
+  /// Handles two BIO commands. `BIO_CTRL_FLUSH` succeeds at once, because this BIO has no buffer of
+  /// its own. `BIO_CTRL_EOF` reports whether the peer has closed its side.
   private static let control:
     @convention(c) (OpaquePointer?, Int32, Int, UnsafeMutableRawPointer?) -> Int =
       { bio, command, _, _ in

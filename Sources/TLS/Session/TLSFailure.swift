@@ -48,7 +48,7 @@ package struct TLSFailure: Error, Equatable, Sendable {
 
   package var label: String { reason.rawValue }
 
-  /// For the operator, without a full stop.
+  /// The text for the operator, without a full stop.
   package var message: String {
     switch reason {
     case .httpRequest: "plain HTTP on the TLS port"

@@ -3,14 +3,20 @@ package import Sys
 
 /// The TLS state of one connection, confined to the thread of its worker.
 ///
+/// This folder runs the server's side of TLS for Frontend's `Transport`. A *BIO* is OpenSSL's I/O
+/// interface, which `SocketBIO` implements. A *time slice* is the work that a worker does for one
+/// connection before it serves the next, and the *budget* is the bytes that may be read in it.
+///
 ///     init ─► handshake ─► read / write ─► closeNotify ─► (deinit)
 ///                └──────────┴──► failed: its alert, if any, is in the send buffer
 ///
-/// A session reads from the socket of its bio and writes to the bio's send buffer. It never waits
-/// and never sends. After every call, whatever the result, the caller sends what is in the buffer:
-/// a read can respond to a key update, and a failure leaves its alert there. The caller does not
-/// read again while something is unsent, or a client could fill the buffer up to its bound. The
-/// caller must poll the descriptor level-triggered, because a read may leave bytes in the kernel.
+/// A session reads from the BIO's socket, and writes to the BIO's send buffer. It never waits and
+/// never sends. The caller must:
+///
+/// - Send the buffer after every call, whatever the result. A read can respond to a key update, and
+///   a failure leaves its alert in the buffer.
+/// - Not read again while bytes are unsent, or a client could fill the buffer.
+/// - Poll the socket level-triggered, because a read may leave bytes in the kernel.
 ///
 /// A call out of order is a bug of the caller. It ends the session, not the process.
 @safe
@@ -67,14 +73,15 @@ extension TLSSession {
   package mutating func handshake() -> TLSProgress {
     guard phase == .handshaking else { return outOfOrder("a handshake continued after its end") }
     let waiting = unsafe attempt { ssl in unsafe SSL_do_handshake(ssl) }
-    // Parsed, they can take thirty times their size, for the life of the session.
+    // Free the CA names that the client sent. Parsed, they can take thirty times their encoded
+    // size, and OpenSSL would keep them for the life of the session.
     unsafe copenssl_forget_peer_authorities(ssl)
     if let waiting { return waiting }
     phase = .open
     unsafe SSL_set_msg_callback(ssl, nil)
     bio.endHandshake()
-    // From 3.2 on, OpenSSL does not read ahead in a handshake. A request that came with the
-    // client's last message is then still in the kernel.
+    // From 3.2 on, OpenSSL does not read ahead in a handshake, so a request that came with the
+    // client's last message is still in the kernel. `hasMore` makes the caller read it.
     return .done(hasMore: hasPendingBytes || OpenSSL_version_num() >= 0x3020_0000)
   }
 
@@ -85,8 +92,8 @@ extension TLSSession {
       return outOfOrder("a session was read out of order, or into a full buffer")
     }
     var bytesRead = 0
-    // The buffer is the whole span, and its first `count` bytes are initialized. OpenSSL writes to
-    // the rest from its beginning, and returns the number of bytes.
+    // `buffer` is the whole span, and its first `count` bytes are initialized. OpenSSL writes
+    // directly after them, and reports the number of bytes in `bytesRead`.
     let waiting = unsafe output.withUnsafeMutableBufferPointer { buffer, count in
       let free = unsafe buffer.baseAddress.map { unsafe $0 + count }
       let capacity = buffer.count - count
@@ -125,7 +132,7 @@ extension TLSSession {
     }
   }
 
-  /// Part of a record has arrived, or data that nobody has read.
+  /// Whether the session holds part of a record, or data that the caller has not read yet.
   package var isInRecord: Bool {
     // The state is a constant, null-terminated string: "RB" while the body of a record is missing.
     unsafe hasPendingBytes || strcmp(SSL_rstate_string(ssl), "RB") == 0
@@ -188,17 +195,17 @@ extension TLSSession {
 
   package var isResumed: Bool { unsafe SSL_session_reused(ssl) == 1 }
 
-  /// The group of the finished handshake's key exchange; nil if TLS 1.2 has none: in a resumed
-  /// session, and with RSA's key exchange.
+  /// The key exchange group of the finished handshake. Nil if it used no group, as in TLS 1.2 with
+  /// a resumed session or RSA key exchange.
   package var group: TLSGroup? {
     if isResumed, protocolVersion == .tls12 { return nil }
     let nid = unsafe copenssl_negotiated_group(ssl)
     return nid == NID_undef ? nil : TLSGroup(nid: nid)
   }
 
-  /// True if the client would still be accepted, or has sent no certificate. Verifies the
-  /// certificate again if CAs or CRLs were replaced since the last time, or if that was
-  /// more than a minute before `now`.
+  /// Whether the client would still be accepted; true if it sent no certificate. The certificate is
+  /// verified again if the CAs or CRLs were reloaded since its last verification, or if a minute
+  /// has passed.
   package func isClientTrusted(at now: MonotonicTime) -> Bool {
     unsafe verifier?.isTrusted(ssl, at: now) ?? true
   }
@@ -216,9 +223,9 @@ extension TLSSession {
 ///
 /// There is no `wantsWrite`: a session writes to a `ByteBuffer`, and fails if that is full.
 package enum TLSProgress: Equatable, Sendable {
-  /// The step is complete. `hasMore` is true if OpenSSL has already read more bytes from the
-  /// socket, which polling cannot report: read again. These bytes may be only a part of a record.
-  /// When a read returns `.wantsRead`, all usable bytes are used.
+  /// The step is complete. If `hasMore` is true, read again without polling: OpenSSL may hold bytes
+  /// from the socket, which polling cannot report. They may be only part of a record, and the next
+  /// read then returns `.wantsRead`.
   case done(hasMore: Bool)
   /// The session can continue only when the descriptor is readable.
   case wantsRead

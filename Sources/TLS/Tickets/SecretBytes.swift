@@ -51,16 +51,17 @@ struct SecretBytes: ~Copyable {
 }
 
 extension SecretBytes {
-  /// Nil unless the text is standard base64 with padding (RFC 4648 §4), and white space.
+  /// Decodes standard base64 with padding (RFC 4648 §4), ignoring white space. Returns nil for any
+  /// other text.
   ///
-  /// Not an `init?`: with optimization, Swift 6.3.1 miscompiles one that assigns to a noncopyable
-  /// `self`, so that it returns nil.
+  /// This is not an `init?`, because an optimized Swift 6.3.1 build miscompiles an `init?` that
+  /// assigns to a noncopyable `self`: it returns nil.
   static func decoding(base64 text: Span<UInt8>) -> SecretBytes? {
     // OpenSSL stops at a dash without an error.
     if text.find("-") != nil { return nil }
     var bytes = SecretBytes(capacity: text.count + 3)
     // OpenSSL reads within the span, and writes at most 3 bytes for each 4 that it reads. Its
-    // context holds a line of the text.
+    // decoder keeps a line of the secret text, so `WipedMemory` wipes what OpenSSL frees.
     let count = unsafe bytes.fill { target in
       unsafe text.withUnsafeBufferPointer { source in
         WipedMemory.during {

@@ -2,23 +2,30 @@ import COpenSSL
 import Synchronization
 import Sys
 
-/// The keys that encrypt session tickets. There is one ring for the whole process, so that tickets
-/// stay valid when certificates, and with them the context, are replaced.
+/// The keys that encrypt session tickets. A *ticket* is a session's encrypted state, which the
+/// client keeps and presents to resume without a full handshake.
 ///
-/// Random keys of this process: the newest key encrypts, and the two before it still decrypt. Keys
-/// from a file: the second to last encrypts, and the last three decrypt. The whole fleet
-/// therefore knows a key before any server makes tickets with it (HAProxy's `tls-ticket-keys`). A
-/// ticket of any other key than the encrypting one is still resumed, and then replaced.
+/// This folder holds these keys and their files. `TLSContext` installs the ring in OpenSSL, and the
+/// daemon's `TicketKeyRotation` rotates it. The keys are of one of two kinds:
 ///
-/// A reload still ends the sessions if it changes the certificate's DNS names or the client CAs;
-/// see `setSessionIDContext`.
+/// - Random keys, which `TicketKeyState` can save across a restart. The newest key encrypts, and
+///   the two before it still decrypt.
+/// - Keys from a `TicketKeyFile` that several servers share, as with HAProxy's `tls-ticket-keys`.
+///   The second to last key encrypts, and the last three decrypt. So every server knows a key
+///   before any server encrypts with it.
+///
+/// A ticket from a key that only decrypts is accepted, and the client gets a new ticket.
+///
+/// The process has one ring, so tickets survive a reload, unless the reload changes the
+/// certificate's DNS names or the client CAs (see `setSessionIDContext`).
 package final class TicketKeyRing: Sendable {
   /// The interval at which the owner must call `rotate`. Because the two previous keys still
   /// decrypt, a ticket is valid for at least twice as long.
   package static let rotationInterval = Duration.seconds(12 * 3600)
   /// How long a client may keep a ticket, in seconds: twice the rotation interval.
   static let ticketSeconds = 24 * 3600
-  /// The maximum number of random keys in a ring: a key expires three rotations after its own.
+  /// The maximum number of random keys in a ring. A key is dropped three rotations after it was
+  /// made.
   static let countMax = 3
 
   private struct Keys {
@@ -56,7 +63,7 @@ package final class TicketKeyRing: Sendable {
       Keys(encrypting: keys[0], decrypting: Array(keys.prefix(Self.countMax)), rotated: rotated))
   }
 
-  /// The random keys of this process, for the next one.
+  /// The random keys, in the form that is saved for the next process.
   package var state: TicketKeyState {
     keys.withLock { TicketKeyState(keys: $0.decrypting, rotated: $0.rotated) }
   }
@@ -72,7 +79,8 @@ package final class TicketKeyRing: Sendable {
     return keys.withLock { keys in
       if keys.areFromFile { return false }
       keys.encrypting = key
-      // After a pause of the process, several rotations may be due.
+      // If the process was suspended, several rotations may be due. Drop the keys that they would
+      // have dropped.
       let due = TicketKeyState(keys: keys.decrypting, rotated: keys.rotated).rotationsDue(at: now)
       keys.decrypting = [key] + keys.decrypting.prefix(max(0, Self.countMax - max(1, due)))
       keys.rotated = now
@@ -94,8 +102,8 @@ package final class TicketKeyRing: Sendable {
 
   private var encrypting: TicketKey { keys.withLock { $0.encrypting } }
 
-  /// The key whose name is in a ticket, and whether the client should get a new ticket of the
-  /// encrypting key. Nil if no key has that name.
+  /// Finds the key whose name is in a ticket; nil if there is none. `isOld` is true if another key
+  /// encrypts now, so that the client should get a new ticket.
   private func decrypting(_ name: UnsafePointer<UInt8>) -> (key: TicketKey, isOld: Bool)? {
     let keys = self.keys.withLock { $0 }
     // The caller passes a name of `TicketKey.nameBytes` bytes.
@@ -129,7 +137,8 @@ extension TicketKeyRing {
       guard let ssl = unsafe ssl, let name = unsafe name, let iv = unsafe iv,
         let data = unsafe SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), 0)
       else { return -1 }
-      // `install` stored the pointer, and says why it is valid.
+      // `install` stored the pointer. The ring is alive, because the session's `TLSContext` retains
+      // it.
       let ring = unsafe Unmanaged<TicketKeyRing>.fromOpaque(data).takeUnretainedValue()
       if encrypts == 1 {
         let key = ring.encrypting
@@ -143,8 +152,8 @@ extension TicketKeyRing {
       guard unsafe key.prepare(cipher: cipher, mac: mac, iv: iv, encrypts: false) else {
         return -1
       }
-      // In TLS 1.3 a client uses a ticket only once, so that its connections cannot be linked to
-      // each other (RFC 8446 §C.4).
+      // Replace the ticket if its key is old, and always in TLS 1.3. There a client uses a ticket
+      // only once, so that an observer cannot link its connections (RFC 8446 §C.4).
       return unsafe isOld || SSL_version(ssl) == TLSVersion.tls13.rawValue ? 2 : 1
     }
 }

@@ -14,8 +14,8 @@ import Sys
 /// | 80 each | one to three keys, newest first: name (16), AES-256 key (32), HMAC key (32) |
 /// | 32 | SHA-256 of all preceding bytes |
 ///
-/// The keys need no dates. One key is made in each interval, so its position gives its age. The
-/// digest detects corruption, not tampering.
+/// The keys need no dates: one key is made per rotation interval, so a key's position gives its
+/// age. The digest detects corruption, not tampering.
 ///
 /// The file is not fsynced, because losing it costs only full handshakes.
 package struct TicketKeyState: Sendable {
@@ -26,7 +26,8 @@ package struct TicketKeyState: Sendable {
 
   /// The newest key first; at least one.
   let keys: [TicketKey]
-  /// When the newest key was due, in Unix time.
+  /// The Unix time of the last rotation. A rotation that was caught up after a restart counts from
+  /// when it was due.
   package let rotated: Int64
 
   init(keys: [TicketKey], rotated: Int64) {
@@ -57,9 +58,9 @@ package struct TicketKeyState: Sendable {
     self = state
   }
 
-  /// What would keep a process of this user from using or writing the file; nil if nothing would.
-  /// It writes nothing. Another user's file is not checked, because the service may run as that
-  /// one.
+  /// Returns why a process of this user could not use or write the file, or nil if it could.
+  /// Nothing is written. A file of another user is not checked, because the service may run as that
+  /// user.
   package static func check(path: String, at now: Int64) -> TLSError? {
     var status = stat()
     // lstat(2) fills `status` if it returns 0.
@@ -113,7 +114,8 @@ extension TicketKeyState {
     let file: FileContents?
     do {
       file = try ReplaceableFile.read(path, bytesMax: PEMFile.bytesMax, followsLink: false) {
-        // A truncated file, even an empty one, has a prefix of the magic string.
+        // Compare only the bytes that are there, so that a truncated or empty state file may be
+        // replaced.
         $0.withBytes { bytes in zip(bytes.indices, magic).allSatisfy { bytes[$0] == $1 } }
       }
     } catch {
