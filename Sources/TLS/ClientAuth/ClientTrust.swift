@@ -43,7 +43,7 @@ final class ClientTrust: Sendable {
     return chain
   }
 
-  /// A hash of the mode, the depth and the CAs, for the context's session ID. When it changes, old
+  /// A hash of the mode, the depth and the CAs, for `setSessionIDContext`. When it changes, old
   /// tickets stop resuming, and clients need a full handshake. The hash omits the CRLs, because
   /// they are checked at every resumption.
   var sessionIdentity: [UInt8] {

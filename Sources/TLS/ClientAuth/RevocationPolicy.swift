@@ -1,7 +1,8 @@
 import COpenSSL
 
-/// Decides whether a verified chain is revoked. Any CRL of the file can revoke a certificate, even
-/// an expired CRL. OpenSSL only checks that a usable CRL exists (see `verifyCallback`).
+/// This type alone decides whether a verified chain is revoked. Any CRL of the file can revoke a
+/// certificate, even an expired CRL. OpenSSL only checks that a usable CRL exists (see
+/// `verifyCallback`).
 ///
 /// OpenSSL's own revocation check would miss revoked certificates:
 ///
@@ -12,8 +13,8 @@ import COpenSSL
 struct RevocationPolicy: Sendable {
   let crls: [RevocationList]
   /// The client CAs that descend from a revoked CA. A CA can have a second certificate that is not
-  /// revoked, so a client of a tainted CA is accepted if it has a whole unrevoked path to a root
-  /// (RFC 5280 §6.1).
+  /// revoked, so a client of a tainted CA is not rejected outright. The client needs a whole
+  /// unrevoked path to a root (RFC 5280 §6.1).
   private let tainted: [Certificate]
   /// The unrevoked roots and their unrevoked descendants; nil if no CA is tainted.
   private let unrevoked: CertificateStore?
@@ -30,8 +31,9 @@ struct RevocationPolicy: Sendable {
     // Store only CAs that lead to a root. OpenSSL picks the first issuer that fits and does not
     // backtrack, so a CA without such a path could get a good client rejected.
     let roots = others.filter { $0.hasSigned($0) }
-    // The flag makes OpenSSL check a root's own signature. Otherwise it can mistake for a root the
-    // certificate in which a CA's old key signs its new key, because subject and issuer are equal.
+    // The flag makes OpenSSL check a root's own signature. When a CA's old key certifies its new
+    // key, that certificate has equal subject and issuer. If it lacks key identifiers, OpenSSL
+    // would otherwise mistake it for a root.
     unrevoked = try CertificateStore(
       trusting: roots + Self.descendants(of: roots, among: others),
       flags: X509_V_FLAG_CHECK_SS_SIGNATURE)

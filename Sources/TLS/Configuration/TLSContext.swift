@@ -226,8 +226,8 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
   unsafe TLSContext.limitClientHellos(of: context)
 }
 
-/// Sets the context's session ID. A ticket resumes a session only in a context with the same ID.
-/// The ID is a hash of:
+/// Sets OpenSSL's *session ID context*. A ticket resumes a session only if this value is the same
+/// as when the ticket was issued. The value is a hash of:
 ///
 /// - The client CAs and the policy. Otherwise a change of these would not apply to resumed
 ///   sessions.

@@ -10,7 +10,8 @@ final class TLSCredentials: Sendable {
 
   /// All certificates of the file, leaf first. `verdict` checks this chain.
   let chain: CertificateChain
-  /// The certificates that a handshake sends: `chain` without its cross-signed roots.
+  /// The certificates that a handshake sends: `chain`, without any root for which `chain` also has
+  /// a valid cross-certificate.
   let sentChain: CertificateChain
   /// The chain that was served before `chain` replaced it; nil if there was none.
   private let previousChain: CertificateChain?
@@ -58,8 +59,8 @@ final class TLSCredentials: Sendable {
       skipped = file.skipped(reading: [.certificate, .privateKey])
       return
     }
-    // Do not warn about certificates in the key file that the chain has too. Vault Agent keeps the
-    // certificate beside the key, to know when to renew it.
+    // Do not warn about certificates in the key file if all of them are in the chain too. Vault
+    // Agent keeps the certificate beside the key, to know when to renew it.
     let repeats = (try? keyFile.certificates())?.certificates.allSatisfy { other in
       chain.certificates.contains(where: other.isSame)
     }

@@ -21,7 +21,8 @@ package enum TLSWarning: Hashable, Sendable {
   case gapOrSpare(path: String, subject: String, issuer: String, next: String)
   case expired(path: String, subject: String, notAfter: Int64)
   case notYetValid(path: String, subject: String, notBefore: Int64)
-  /// The leaf has no DNS name or IP address as an alternative name. Clients ignore the common name.
+  /// The leaf has no DNS name or IP address as an alternative name. Many clients, such as Go's,
+  /// ignore the common name.
   case noSubjectAlternativeName(path: String)
   /// A certificate is expired or not valid yet, and the chain reaches a root without it.
   case invalidSpare(path: String, subject: String)
@@ -52,8 +53,8 @@ package enum TLSWarning: Hashable, Sendable {
   case revocationListsRemoved(path: String, issuer: String)
   /// After a reload, no CA in the file has the key of `authority`, though a CA may have its name.
   case clientAuthorityRemoved(path: String, authority: String)
-  /// A CRL is not used: no client CA has signed it, and it is too large to verify in each
-  /// handshake.
+  /// The clients of `issuer` are rejected: no client CA has signed its CRL, and the CRL is too
+  /// large to verify in each handshake.
   case revocationListUnverified(path: String, issuer: String)
   /// The clients of `authority` are rejected, because of a fault in that CA or its CRL. `reason` is
   /// OpenSSL's text.

@@ -11,11 +11,11 @@ package import Sys
 @safe
 package final class SocketBIO {
   /// The maximum number of steps that OpenSSL's state machine may take for one connection after the
-  /// handshake. This limits key updates, each of which costs the server a key derivation or a
-  /// message. No real client needs a dozen.
+  /// handshake. This limits key updates, alerts and attempts to renegotiate, which cost the server
+  /// work but carry no request. No real client needs a dozen.
   ///
   /// A key update takes 3 steps, so 21 are allowed. If the client also asks the server to update
-  /// its key, an update takes 5 steps, and 13 are allowed.
+  /// its key, an update takes 5 steps, and about 13 are allowed.
   package static let idleMessagesMax = 64
 
   /// The maximum number of bytes that a client may send before the server responds to its

@@ -224,8 +224,8 @@ extension TLSSession {
 /// There is no `wantsWrite`: a session writes to a `ByteBuffer`, and fails if that is full.
 package enum TLSProgress: Equatable, Sendable {
   /// The step is complete. If `hasMore` is true, read again without polling: OpenSSL may hold bytes
-  /// from the socket, which polling cannot report. They may be only part of a record, and the next
-  /// read then returns `.wantsRead`.
+  /// from the socket, which polling cannot report. These bytes may be only part of a record. Once a
+  /// read returns `.wantsRead`, OpenSSL holds no complete record.
   case done(hasMore: Bool)
   /// The session can continue only when the descriptor is readable.
   case wantsRead

@@ -16,8 +16,8 @@ import Sys
 ///
 /// A ticket from a key that only decrypts is accepted, and the client gets a new ticket.
 ///
-/// The process has one ring, so tickets survive a reload, unless the reload changes the
-/// certificate's DNS names or the client CAs (see `setSessionIDContext`).
+/// The process has one ring, so tickets survive a certificate reload. But they stop resuming if the
+/// certificate's DNS names or the client CAs change (see `setSessionIDContext`).
 package final class TicketKeyRing: Sendable {
   /// The interval at which the owner must call `rotate`. Because the two previous keys still
   /// decrypt, a ticket is valid for at least twice as long.
