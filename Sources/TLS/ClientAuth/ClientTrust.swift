@@ -43,9 +43,9 @@ final class ClientTrust: Sendable {
     return chain
   }
 
-  /// A hash of the mode, the depth and the CAs, for `setSessionIDContext`. When it changes, old
-  /// tickets stop resuming, and clients need a full handshake. The hash omits the CRLs, because
-  /// they are checked at every resumption.
+  /// A hash of the verification mode, the depth limit and the client CAs, for
+  /// `setSessionIDContext`. When it changes, old tickets stop resuming, and clients need a full
+  /// handshake. The hash omits the CRLs, because they are checked at every resumption.
   var sessionIdentity: [UInt8] {
     var text = Array("\(verification.mode.rawValue) \(verification.depth)".utf8)
     for der in authorities.certificates.map(\.der) { text += sha256(der.span) }
@@ -69,7 +69,8 @@ final class ClientTrust: Sendable {
       + unusableAuthorities(at: now) + skipped
   }
 
-  /// One warning for each CA whose clients would all be rejected. An expiry has its own warning.
+  /// One warning for each CA whose clients would all be rejected. An expired CA or CRL is left out,
+  /// because `expiring` reports it.
   private func unusableAuthorities(at now: Int64) -> [TLSWarning] {
     let facts = authorities.facts
     let issuers = Set(facts.filter { $0.subject != $0.issuer }.map(\.issuer))
@@ -77,13 +78,13 @@ final class ClientTrust: Sendable {
       guard let error = trialError(of: certificate, at: now) else { return nil }
       switch error.code {
       case X509_V_ERR_CERT_HAS_EXPIRED, X509_V_ERR_CRL_HAS_EXPIRED: return nil
-      // The trial certificate is unsigned, so this error is expected.
+      // `trialError` verifies an unsigned certificate, so this error is expected.
       case X509_V_ERR_CERT_SIGNATURE_FAILURE: return nil
-      // A CRL may cover only a distribution point that real certificates name, and the trial
-      // certificate does not.
+      // A CRL can be limited to one distribution point. Real certificates may name that point, but
+      // the trial certificate names none.
       case X509_V_ERR_DIFFERENT_CRL_SCOPE: return nil
-      // A CA that has issued another CA of the file might issue no client certificates, and then
-      // needs no CRL.
+      // Do not warn about a missing CRL if this CA has issued another client CA. It might issue
+      // only CAs, and then needs no CRL.
       case X509_V_ERR_UNABLE_TO_GET_CRL where issuers.contains(authority.subject): return nil
       default:
         return .clientsRejected(
@@ -109,7 +110,7 @@ final class ClientTrust: Sendable {
     else { return nil }
     do {
       let context = try StoreContext(store, leaf: leaf, untrusted: [])
-      // No connection has a lower security level than 2.
+      // Use the lowest security level that `TLSPolicy` allows.
       try context.requireClient(depth: verification.depth, securityLevel: 2)
       context.trustOnly(anchors)
       _ = try context.verify(at: now)

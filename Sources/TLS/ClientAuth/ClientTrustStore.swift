@@ -7,16 +7,16 @@ import Sys
 /// apply to clients that are already connected, and an old context keeps no old CRLs in memory.
 final class ClientTrustStore: Sendable {
   private let current: Published<ClientTrust>
-  /// Replaced values that workers may still be using. Freeing a long CRL would block a worker for
-  /// too long, so the publishing thread does it.
+  /// Replaced `ClientTrust`s that workers may still be using. They are kept here so that the
+  /// publishing thread frees them: freeing a large CRL would block a worker for too long.
   private let retired = Mutex<[ClientTrust]>([])
 
   init(_ trust: ClientTrust) {
     current = Published(trust)
   }
 
-  /// Grows by one with each publication. A client that was verified in an earlier generation must
-  /// be verified again.
+  /// Grows by one with each call of `publish`. A client that was verified in an earlier generation
+  /// must be verified again.
   var generation: UInt64 { current.generation }
 
   func load() -> ClientTrust { current.load() }

@@ -18,8 +18,9 @@ final class ClientVerifier {
   /// The certificates that the client sent but its chain did not need. They are kept because, after
   /// a CA rotation, a cross-certificate among them may be the only path to a trusted CA.
   ///
-  /// They are stored as DER, because parsed certificates take up to sixty times the memory. An
-  /// attacker needs no key to get them stored: sending somebody else's valid certificate is enough.
+  /// They are stored as DER, because parsed certificates take up to sixty times the memory. Even an
+  /// attacker without a key can make the server store them, by sending them along with somebody
+  /// else's valid certificate.
   private var spareCertificates: [[UInt8]] = []
 
   /// Registers with `ssl`, which must be freed before this object. Nil if out of memory.
@@ -27,7 +28,7 @@ final class ClientVerifier {
     self.store = store
     verifiedGeneration = store.generation
     nextVerification = now + Self.interval
-    // Index 0 is the application's (SSL_set_app_data(3)).
+    // OpenSSL reserves index 0 for the application (SSL_set_app_data(3)).
     guard unsafe SSL_set_ex_data(ssl, 0, Unmanaged.passUnretained(self).toOpaque()) == 1 else {
       return nil
     }
@@ -36,10 +37,10 @@ final class ClientVerifier {
   /// Whether the client would still be accepted: see `TLSSession.isClientTrusted`.
   ///
   /// After the client CA is replaced, a connection survives if its client sent a cross-certificate
-  /// from the new CA. A resumed session has only the leaf, so its client gets one `403` and must
-  /// reconnect.
+  /// from the new CA. A resumed session stores no such certificate, so its client gets one `403`
+  /// and must reconnect.
   func isTrusted(_ ssl: OpaquePointer, at now: MonotonicTime) -> Bool {
-    // Read before verifying, so that a reload in between is noticed the next time.
+    // Read the generation before verifying, so that the next call notices a concurrent reload.
     let generation = store.generation
     if generation == verifiedGeneration, now < nextVerification { return true }
     // The caller's session owns the certificate and the chain.
@@ -75,8 +76,8 @@ final class ClientVerifier {
 // MARK: - OpenSSL callbacks
 
 extension ClientVerifier {
-  /// Makes `context` request client certificates, with the CAs of `trust` as a hint. A session
-  /// without a verifier rejects every certificate.
+  /// Makes `context` request client certificates, and send the names of the CAs in `trust` as a
+  /// hint. A session without a `ClientVerifier` rejects every certificate.
   static func install(_ trust: ClientTrust, in context: OpaquePointer) throws(TLSError) {
     // The context copies the names. The callbacks are C functions that capture nothing.
     let authorities = trust.authorities.certificates

@@ -50,7 +50,8 @@ struct RevocationPolicy: Sendable {
     return (try? StoreContext(unrevoked, leaf: leaf, untrusted: chain).verify(at: now)) == nil
   }
 
-  /// Those of `candidates` that descend from `ancestors`, nearest first.
+  /// The `candidates` that `ancestors` have signed, directly or through other candidates; nearest
+  /// first.
   private static func descendants(
     of ancestors: [Certificate], among candidates: [Certificate]
   ) -> [Certificate] {

@@ -45,8 +45,8 @@ package enum Expiring: Hashable, Sendable {
 
   package var lifetimeSeconds: Int64 { max(0, end - start) }
 
-  /// The most days before the expiry at which `lastSixth` can begin. A leaf gets fewer, because it
-  /// is renewed in minutes, whereas replacing a CA takes weeks.
+  /// `ExpiryStage.lastSixth` begins at most this many days before the expiry. A leaf gets fewer
+  /// days, because it is renewed in minutes, whereas replacing a CA takes weeks.
   private var criticalDaysMax: Int64 {
     if case .certificate(.leaf, _, _) = self { 7 } else { 60 }
   }
@@ -58,7 +58,8 @@ package enum Expiring: Hashable, Sendable {
     return left <= min(lifetimeSeconds / 3, 180 * 86_400) ? .lastThird : .farOff
   }
 
-  /// The warning of `--check-config` if this has expired at `now`; otherwise nil.
+  /// The warning for `--check-config` if the certificate or CRL has expired at `now`; otherwise
+  /// nil.
   func warning(at now: Int64) -> TLSWarning? {
     if stage(at: now) != .ended { return nil }
     return switch self {

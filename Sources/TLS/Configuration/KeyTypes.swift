@@ -13,9 +13,9 @@ package struct KeyTypes {
     return nil
   }
 
-  /// Finds the pairs whose key type must not change from `current`, because two pairs would then
-  /// have the same type. `index` is the pair to reject, and `other` is the pair that it conflicts
-  /// with.
+  /// Finds the pairs whose key type has changed since `current`, and now equals another pair's
+  /// type. `index` is the changed pair, which must be rejected, and `other` is the pair that it
+  /// conflicts with.
   package func rejectedChanges(since current: KeyTypes) -> [(index: Int, other: Int)] {
     guard let (first, second) = conflict else { return [] }
     let changes = [(index: second, other: first), (index: first, other: second)]

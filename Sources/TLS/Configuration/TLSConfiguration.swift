@@ -14,7 +14,7 @@ package struct TLSConfiguration: Equatable, Sendable {
     package var key: String
     package let isKeyImplied: Bool
 
-    /// - Parameter key: nil if the certificate's file is expected to contain it.
+    /// - Parameter key: nil if the key is expected in the certificate's file.
     package init(certificate: String, key: String?) {
       self.certificate = certificate
       self.key = key ?? certificate
@@ -27,13 +27,13 @@ package struct TLSConfiguration: Equatable, Sendable {
   package var policy: TLSPolicy
   /// Nil if client certificates are not requested.
   package var clients: ClientVerification?
-  /// Session ticket keys that several servers share; nil for random keys of this process.
+  /// Session ticket keys that several servers share; nil if this process generates random keys.
   package var ticketKeyPath: String?
   /// The file in which this process saves its random ticket keys for the next process; nil if they
   /// are not saved.
   package var ticketStatePath: String?
-  /// The CAs of the Vault nodes. The checks of a chain assume that clients trust the roots among
-  /// them, as well as the system's roots. The CAs are read only when a check needs them.
+  /// The CAs of the Vault nodes. `CertificateVerdict` assumes that clients trust the roots among
+  /// these CAs, as well as the system's roots. The CAs are read on demand.
   package var knownRoots: ServerAuthorities?
 
   package init(
@@ -65,7 +65,7 @@ package struct TLSConfiguration: Equatable, Sendable {
     try CredentialWatch(self, tickets: tickets).contexts.load()
   }
 
-  /// The errors from reading each file on its own. `load` reports only the first error.
+  /// Reads each file on its own, and returns all errors, whereas `load` stops at the first.
   package var fileErrors: [TLSError] {
     var errors: [TLSError] = []
     func check(_ path: String?, _ read: (String) throws(TLSError) -> Void) {
@@ -94,8 +94,8 @@ package struct ClientVerification: Equatable, Sendable {
   }
 
   /// The maximum size in bytes of the CAs' names. Each handshake sends all names to the client, in
-  /// a message whose extensions must stay below 64 KiB together (RFC 8446 §4.3.2 and §4.2.4, RFC
-  /// 5246 §7.4.4). Above that, OpenSSL rejects every client.
+  /// a message whose extensions must stay below 64 KiB together (RFC 8446 §4.3.2 and §4.2.4,
+  /// RFC 5246 §7.4.4). With a larger message, OpenSSL rejects every client.
   private static let namesBytesMax = 65_000
 
   package var mode: Mode

@@ -25,9 +25,9 @@ package final class TLSContext: @unchecked Sendable {
   /// - Parameters:
   ///   - credentials: at least one, and at most one for each type of key.
   ///   - clients: verifies client certificates, and can outlive this context.
-  ///   - trust: what `clients` holds, or will hold when this context is used.
+  ///   - trust: the client CAs and CRLs that `clients` will hold when this context is used.
   ///   - tickets: the ticket keys, which can outlive this context.
-  /// - Throws: the file or the option that cannot be used.
+  /// - Throws: an error that names the unusable file or option.
   init(
     credentials: [TLSCredentials], policy: TLSPolicy, clients: ClientTrustStore?,
     trust: ClientTrust?, tickets: TicketKeyRing, ticketWarning: TLSWarning?
@@ -65,7 +65,8 @@ package final class TLSContext: @unchecked Sendable {
     unsafe SSL_new(context)
   }
 
-  /// Checks whether OpenSSL accepts a pair under `policy`, whatever the other pairs are.
+  /// Checks whether OpenSSL accepts a pair under `policy`. Conflicts with other pairs are not
+  /// checked.
   ///
   /// - Throws: why the pair is too weak or unusable, or `.policy` or `.weakPolicy` if the policy
   ///   itself cannot be used.
@@ -111,8 +112,8 @@ extension TLSContext {
     credentials.flatMap { $0.verdict(at: now).rejections }
   }
 
-  /// Describes each of this context's pairs as a replacement for the chain at `path`. If that file
-  /// is missing or unusable, the replacements have no current chain.
+  /// Returns a `Replacement` for each of this context's pairs, with the chain at `path` as the
+  /// current chain. If that file is missing or unusable, the current chain is nil.
   ///
   /// - Throws: if the file exists but cannot be read.
   package func replacements(of path: String, isClientCertificate: Bool) throws(TLSError)
@@ -133,7 +134,7 @@ extension TLSContext {
     }
   }
 
-  /// Warnings about files and options that can be used nevertheless, at `now`, in Unix time.
+  /// Warnings about files and options that have a problem but are still usable. `now` is Unix time.
   package func warnings(at now: Int64) -> [TLSWarning] {
     var warnings = credentials.flatMap { $0.warnings(at: now) } + policy.unknownCiphers
     if policy.overridesHostMinimum { warnings.append(.hostMinimumOverridden) }
@@ -206,10 +207,11 @@ extension TLSContext {
 ///   session cache.
 /// - A missing close_notify counts as the end of the stream, because HTTP itself shows where a
 ///   request ends.
-/// - An idle session holds no record buffers, and decrypted data is wiped from them. OpenSSL reads
-///   ahead, so that one `recv` fetches a whole record.
+/// - An idle session holds no record buffers, and decrypted data is wiped from these buffers.
+///   OpenSSL reads ahead, so that one `recv` fetches a whole record.
 /// - A certificate chain is sent as configured, and not built again for each handshake.
-/// - A read continues through records without data; `SocketBIO` limits how far.
+/// - `SSL_read` keeps reading past records without application data, within the limits of
+///   `SocketBIO`.
 private func configure(_ context: OpaquePointer) throws(TLSError) {
   unsafe copenssl_set_behaviour(context)
   unsafe copenssl_reject_compressed_certificates(context)

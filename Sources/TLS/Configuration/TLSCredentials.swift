@@ -17,7 +17,7 @@ final class TLSCredentials: Sendable {
   private let previousChain: CertificateChain?
   let roots: KnownRoots
   private let key: PrivateKey
-  /// The mode of each file that has the key, by its path.
+  /// The permission bits of each file that contains the key, by path.
   private let keyModes: [String: UInt32]
   let skipped: [TLSWarning]
 
@@ -75,7 +75,7 @@ final class TLSCredentials: Sendable {
       repeatsKey ? [certificatePath: file.mode, keyPath: keyFile.mode] : [keyPath: keyFile.mode]
   }
 
-  /// The certificates that a server's clients need at `now`, in Unix time.
+  /// The certificates whose expiry would make clients reject the chain. `now` is Unix time.
   func expiring(at now: Int64) -> [Expiring] {
     let needed =
       chain.neededByClients(at: now, roots: roots)
@@ -108,7 +108,8 @@ final class TLSCredentials: Sendable {
     ERR_clear_error()
     // The context takes its own references.
     let leaf = unsafe chain.leaf.pointer
-    // Pass nil for a lone leaf, so that an outbound context completes the chain from its CAs.
+    // If there is only the leaf, pass nil instead of an empty stack. On a connection to Consul or a
+    // node, OpenSSL then completes the chain from the trusted CAs.
     let issuers = unsafe sentChain.certificates.count > 1 ? stack.pointer : nil
     defer { withExtendedLifetime(stack) {} }
     if unsafe SSL_CTX_use_cert_and_key(context, leaf, key.pointer, issuers, 1) == 1 { return }
@@ -127,7 +128,7 @@ final class TLSCredentials: Sendable {
   /// order.
   ///
   /// OpenSSL 3.0.20 applies the level to signatures too, so a SHA-1 signature on any certificate
-  /// but a root fails a start. OpenSSL 3.5.9 does not, and leaves signatures to
+  /// but a root stops the daemon from starting. OpenSSL 3.5.9 does not, and leaves signatures to
   /// `CertificateVerdict`.
   private func weakness(_ error: OpenSSLError, in context: OpaquePointer) throws(TLSError)
     -> TLSError

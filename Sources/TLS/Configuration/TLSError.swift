@@ -4,7 +4,7 @@ package import Sys
 /// wrong.
 package enum TLSError: Error, Equatable, Sendable {
   case file(path: String, FileContents.Failure)
-  /// The file has changed at each poll for ten seconds.
+  /// The file has kept changing for ten seconds, so a reload has skipped it.
   case beingWritten(path: String)
   case empty(path: String)
   /// The file has no PEM block of the `expected` kind. `found` describes what it has instead.
@@ -22,7 +22,7 @@ package enum TLSError: Error, Equatable, Sendable {
   case ticketKeys(path: String, reason: String)
   /// OpenSSL's security level (2 or higher) rejects the leaf's key or signature.
   case tooWeak(path: String, reason: String)
-  /// The security level rejects a certificate other than the leaf. Clients may not need that
+  /// The security level rejects a certificate other than the leaf. Clients might not need that
   /// certificate.
   case weakChainCertificate(path: String, subject: String, serial: String, reason: String)
   case unusable(path: String, reason: String)

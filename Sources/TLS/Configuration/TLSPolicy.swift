@@ -25,7 +25,7 @@ package struct TLSPolicy: Equatable, Sendable {
   /// One of Mozilla's policies: only ephemeral ECDH and authenticated encryption.
   ///
   /// AES-128 comes first because it and its hash are the cheapest. A client without AES in hardware
-  /// prefers ChaCha20, and still gets it.
+  /// prefers ChaCha20, and the server honours that preference.
   package init(_ name: Name) {
     minimumVersion = name == .modern ? .tls13 : .tls12
     ciphers = """
@@ -38,8 +38,8 @@ package struct TLSPolicy: Equatable, Sendable {
 
   package static let intermediate = TLSPolicy(.intermediate)
 
-  /// Mozilla's groups. The first one is post-quantum and needs OpenSSL 3.5. The second one is
-  /// missing if OpenSSL allows only approved algorithms (FIPS 140).
+  /// The key exchange groups that Mozilla recommends. X25519MLKEM768 is post-quantum and needs
+  /// OpenSSL 3.5. X25519 is unavailable if OpenSSL allows only approved algorithms (FIPS 140).
   private static let mozillasGroups = ["X25519MLKEM768", "X25519", "prime256v1", "secp384r1"]
   /// The lowest OpenSSL security level that the server allows, whatever a cipher list says.
   private static let securityLevelMin: Int32 = 2
@@ -117,8 +117,8 @@ package struct TLSPolicy: Equatable, Sendable {
     guard unsafe SSL_CTX_set_cipher_list(context, cipherList) == 1 else {
       throw .policy(option: "--tls-ciphers", value: ciphers)
     }
-    // `@SECLEVEL=0` in the list lowers the level again, and can allow ciphers without
-    // authentication.
+    // Check the level again: `@SECLEVEL=0` in the cipher list lowers it, and can allow ciphers
+    // without authentication.
     guard unsafe SSL_CTX_get_security_level(context) >= Self.securityLevelMin,
       unsafe !Cipher.all(in: context).contains(where: \.isAnonymousOrUnencrypted)
     else { throw .weakPolicy(option: "--tls-ciphers", value: ciphers) }
@@ -210,7 +210,7 @@ struct Cipher {
       && (exchange == NID_kx_ecdhe || exchange == NID_kx_any)
   }
 
-  /// True if the server authenticates with an RSA key; false for an elliptic curve's.
+  /// True if the server authenticates with an RSA key; false for an elliptic curve key.
   var isForRSA: Bool { unsafe SSL_CIPHER_get_auth_nid(pointer) == NID_auth_rsa }
 
   var isAnonymousOrUnencrypted: Bool {

@@ -1,6 +1,7 @@
 import Sys
 
-/// A warning about files or options that can be used nevertheless. Times are in Unix time.
+/// A warning about a file or an option that has a problem but is still usable. Times are in Unix
+/// time.
 package enum TLSWarning: Hashable, Sendable {
   case skipped(path: String, line: Int, what: String)
   /// A file in a directory of CAs is not used, because of this error.
@@ -10,14 +11,15 @@ package enum TLSWarning: Hashable, Sendable {
   /// Several different certificates in the file match the key. `serial` and `notAfter` describe the
   /// served certificate.
   case severalLeaves(path: String, serial: String, notAfter: Int64)
-  /// The issuer of `subject` is in the file, but does not follow it. The chain was not sorted,
-  /// because its certificates do not form a single path.
+  /// The issuer of `subject` is in the file, but does not come directly after `subject`. The chain
+  /// was not sorted, because its certificates do not form a single path.
   case chainOutOfOrder(path: String, subject: String)
   case missingIssuer(path: String, subject: String, issuer: String)
   case chainTooLarge(path: String, bytes: Int)
   case lostCrossCertificate(path: String, root: String)
-  /// The intermediate `subject` is followed by `next`, and its issuer is not in the file. Clients
-  /// may not need that issuer, since it may be their root.
+  /// The issuer of the intermediate `subject` is not in the file, and `next` is in the issuer's
+  /// position. Either the chain has a gap, or the issuer is the clients' root and `next` is not
+  /// needed.
   case gapOrSpare(path: String, subject: String, issuer: String, next: String)
   case expired(path: String, subject: String, notAfter: Int64)
   case notYetValid(path: String, subject: String, notBefore: Int64)
@@ -34,7 +36,8 @@ package enum TLSWarning: Hashable, Sendable {
   /// issued by `issuer`.
   case lostSystemTrust(path: String, issuer: String)
   case rejectedByGo(path: String, subject: String, rule: GoRule)
-  /// The leaf has its CA's subject, and no key identifier tells the two apart.
+  /// The leaf has its CA's subject, and no key identifier tells them apart, so OpenSSL mistakes the
+  /// leaf for self-signed.
   case looksSelfSigned(path: String, subject: String)
   case rejectedBySome(path: String, trait: String)
   /// A reload keeps the previous certificate until the new one is valid.
@@ -60,8 +63,8 @@ package enum TLSWarning: Hashable, Sendable {
   /// OpenSSL's text.
   case clientsRejected(path: String, authority: String, serial: String, reason: String)
 
-  /// Whether this warning reports an expiry. The daemon omits these, because it logs expiries by
-  /// `ExpiryStage`.
+  /// Whether this warning reports an expiry. The daemon does not log such warnings, because it
+  /// already logs each `ExpiryStage`.
   package var isExpiry: Bool {
     switch self {
     case .expired, .revocationListExpired: true

@@ -9,8 +9,8 @@ struct TrialHandshake {
 
   /// - Returns: nil if the handshake fails.
   func negotiatedGroup(upTo version: TLSVersion) -> String? {
-    // Use a bare context, because the real context's callbacks need a `SocketBIO`. Everything
-    // created here is freed here, and the two sessions own the BIOs that connect them.
+    // Create a separate context, because the real context's callbacks need a `SocketBIO`.
+    // Everything created here is freed here, and the two sessions own the BIOs that connect them.
     guard let bare = unsafe SSL_CTX_new(TLS_method()) else { return "unknown" }
     defer { unsafe SSL_CTX_free(bare) }
     defer { ERR_clear_error() }

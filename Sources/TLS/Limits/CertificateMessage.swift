@@ -1,7 +1,8 @@
 import COpenSSL
 
 /// Checks the Certificate message of a client or a server before OpenSSL parses it. OpenSSL parses
-/// every certificate before it verifies any, so even an untrusted peer can cause that work.
+/// every certificate before it verifies any, so even an untrusted peer can make it do costly
+/// parsing.
 ///
 /// This folder checks what a peer sends early in a handshake, mainly to limit its cost in CPU time
 /// and memory. `TLSContext` installs the checks as OpenSSL callbacks. `limitServerMessages` applies
@@ -43,9 +44,10 @@ enum CertificateMessage {
       }
     }
 
-  /// The first step of every certificate verify callback. Returns the session of `context`, an
-  /// `X509_STORE_CTX`; nil, with its error set, if `check` rejected the message, or if a
-  /// certificate would be too costly to verify.
+  /// Decides whether the peer's certificates may be verified. Every certificate verify callback
+  /// calls this first, with its `X509_STORE_CTX`, and gets the session. If `check` rejected the
+  /// message, or a certificate would be too costly to verify, this sets the context's error and
+  /// returns nil.
   static func admit(_ context: OpaquePointer?) -> OpaquePointer? {
     // The context is valid during the callback, and so are its session and its certificates.
     let index = SSL_get_ex_data_X509_STORE_CTX_idx()
@@ -94,11 +96,11 @@ enum CertificateMessage {
   private static func reject(
     _ message: UnsafeRawBufferPointer, of ssl: OpaquePointer?, _ library: Int32, _ reason: Int32
   ) {
-    // The first error in the queue is the one that is reported.
+    // Queue the reason now, because only the first error in OpenSSL's queue is reported.
     copenssl_raise(library, reason)
-    // Step 1 guarantees the rejection. `admit` fails when it finds this verify result, and
-    // SSL_VERIFY_PEER makes that failure fatal even if verification was off. The caller's session
-    // is valid.
+    // Step 1 guarantees the rejection. The verify callback calls `admit`, which fails on the result
+    // that is set here. SSL_VERIFY_PEER makes that failure fatal even if verification was off. The
+    // caller's session is valid.
     if let ssl = unsafe ssl {
       unsafe SSL_set_verify_result(ssl, Int(X509_V_ERR_APPLICATION_VERIFICATION))
       unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)

@@ -19,7 +19,7 @@ extension TLSContext {
     case keyShare = 51
   }
 
-  /// Cipher suites; OpenSSL itself knows fewer than 200.
+  /// The maximum number of cipher suites. OpenSSL itself knows fewer than 200.
   private static let suitesMax = 512
   /// Key exchange groups, 2 bytes each.
   private static let groupsMax = 64
@@ -27,14 +27,14 @@ extension TLSContext {
   private static let signatureAlgorithmsMax = 128
   private static let keySharesMax = 8
   private static let alpnBytesMax = 1024
-  /// Names of the CAs that the client trusts (RFC 8446 §4.2.4). Java can be configured to send its
-  /// whole trust store.
+  /// The maximum number of trusted CAs that a client may name (RFC 8446 §4.2.4). Java can be
+  /// configured to send its whole trust store.
   private static let authoritiesMax = 256
   private static let authorityBytesMax = 16 << 10
   /// The maximum size of the extension that names OCSP responders (RFC 6066 §8). Real clients name
   /// no responder, which takes 5 bytes.
   private static let responderBytesMax = 64
-  /// Sessions that the client offers to resume. OpenSSL tries to decrypt each ticket.
+  /// The maximum number of tickets that a client may offer. OpenSSL tries to decrypt each ticket.
   private static let offeredSessionsMax = 8
 
   /// Makes OpenSSL check each ClientHello of `context` before it processes it.
@@ -70,8 +70,7 @@ extension TLSContext {
   private static func bytes(of type: ExtensionType, in ssl: OpaquePointer) -> Int {
     var start: UnsafePointer<UInt8>?
     var count = 0
-    // If the extension is there, OpenSSL sets both variables to its own bytes; only the count is
-    // used.
+    // If the extension is there, OpenSSL points `start` at its own memory. Only `count` is used.
     return unsafe SSL_client_hello_get0_ext(ssl, type.rawValue, &start, &count) == 1 ? count : 0
   }
 
@@ -83,8 +82,8 @@ extension TLSContext {
   ) -> Int {
     var start: UnsafePointer<UInt8>?
     var count = 0
-    // If the extension is there, OpenSSL sets both variables to its own bytes, `count` of which are
-    // readable.
+    // If the extension is there, OpenSSL points `start` at `count` readable bytes of its own
+    // memory.
     guard unsafe SSL_client_hello_get0_ext(ssl, type.rawValue, &start, &count) == 1,
       let start = unsafe start
     else { return 0 }

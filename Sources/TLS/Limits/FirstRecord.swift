@@ -40,8 +40,8 @@ enum FirstRecord: Int32 {
       let header = InlineArray<5, UInt8> { index in
         unsafe bytes.load(fromByteOffset: index, as: UInt8.self)
       }
-      // The first error in the queue is the one that is reported. OpenSSL's own "wrong version"
-      // comes after this one.
+      // `TLSFailure` reports the first error in OpenSSL's queue. So queue this error now, before
+      // OpenSSL adds its own "wrong version".
       if let found = FirstRecord(header: header) { copenssl_raise(ERR_LIB_USER, found.rawValue) }
     }
   }

@@ -41,7 +41,7 @@ package final class SocketBIO {
   private(set) var systemError: Int32 = 0
   /// The ClientHello, or one of its lists, is longer than any client needs.
   private(set) var hasRejectedHello = false
-  /// Bytes received until the handshake was complete.
+  /// The number of bytes received during the handshake.
   private var handshakeBytes = 0
   private var isHandshaking = true
   /// The session that owns the BIO; nil before `attach`, and once the session is freed.
@@ -187,17 +187,18 @@ extension SocketBIO {
   }
 
   /// Limits the messages without application data that the client may send after the handshake: key
-  /// updates, attempts to renegotiate, and alerts. One message above the limit ends the session,
-  /// even while OpenSSL is in one of its read loops. Call it once, when the handshake is complete.
+  /// updates, attempts to renegotiate, and alerts. Exceeding `idleMessagesMax` ends the session,
+  /// even while OpenSSL is in one of its read loops. Call this once, when the handshake is
+  /// complete.
   ///
   /// Empty records are not counted here: OpenSSL itself fails at the 33rd of them in a row.
   func endHandshake() {
     isHandshaking = false
     // The callback is a C function that captures nothing, and exists as long as the program.
     unsafe SSL_set_info_callback(ssl) { ssl, event, _ in
-      // OpenSSL reports one of these events for each step of a handshake message (a key update is
-      // one), and for each alert. If it rejects a renegotiation, it reports the alert that it
-      // sends.
+      // OpenSSL reports one of these events for each step of a handshake message (such as a key
+      // update), and for each alert. A rejected renegotiation is counted through the alert that
+      // OpenSSL sends.
       guard event & (SSL_CB_LOOP | SSL_CB_ALERT) != 0, let ssl = unsafe ssl else { return }
       let mayContinue = unsafe SocketBIO.with(SSL_get_rbio(ssl)) { $0.countIdleMessage() }
       if mayContinue != true { unsafe SocketBIO.stopReading(ssl) }
@@ -213,7 +214,7 @@ extension SocketBIO {
 
   /// The functions of the BIO, created once for the whole process; nil if out of memory.
   ///
-  /// It is written here only. Afterwards OpenSSL only reads it, from any thread.
+  /// The pointer is written here only. Afterwards OpenSSL only reads it, from any thread.
   nonisolated(unsafe) private static let method: OpaquePointer? = {
     let type = BIO_get_new_index() | BIO_TYPE_SOURCE_SINK
     // The callbacks are C functions that capture nothing, and the method is never freed.
@@ -272,7 +273,7 @@ extension SocketBIO {
       { bio, command, _, _ in
         switch command {
         case BIO_CTRL_FLUSH: 1
-        // OpenSSL passes a BIO of this method.
+        // OpenSSL passes a BIO that `attach` created.
         case BIO_CTRL_EOF: unsafe with(bio) { $0.isAtEnd } == true ? 1 : 0
         default: 0
         }

@@ -37,8 +37,8 @@ package struct TLSFailure: Error, Equatable, Sendable {
   }
 
   package let reason: Reason
-  /// What the text needs besides the reason: an OpenSSL error, an `errno`, a version, or the result
-  /// of a verification.
+  /// The detail that `message` needs besides the reason: an OpenSSL error, an `errno`, a version,
+  /// or the result of a verification.
   private let detail: UInt
 
   init(_ reason: Reason, detail: UInt = 0) {
@@ -93,8 +93,8 @@ extension TLSFailure {
     }
   }
 
-  /// Converts the earliest error of the queue. Details that the error does not contain come from
-  /// `ssl`.
+  /// Converts the earliest error in OpenSSL's error queue. Details that the error does not contain
+  /// come from `ssl`.
   init(_ error: OpenSSLError?, of ssl: OpaquePointer) {
     guard let error else {
       self.init(.internalError)
@@ -123,7 +123,8 @@ extension TLSFailure {
   }
 
   private static func reason(ofSSL reason: Int32) -> Reason {
-    // OpenSSL reports a received alert as a reason: this number plus the number of the alert.
+    // OpenSSL reports a received alert with the reason code `SSL_AD_REASON_OFFSET` plus the alert's
+    // number.
     let firstAlert = Int32(SSL_AD_REASON_OFFSET)
     if (firstAlert...firstAlert + 255).contains(reason) {
       return Self.reason(ofAlert: reason - firstAlert)

@@ -57,7 +57,7 @@ package struct TLSSession: ~Copyable {
   deinit {
     let ssl = unsafe ssl
     if unsafe phase == .failed || SSL_pending(ssl) > 0 {
-      // The record buffer may hold plaintext: unread data, or a rejected record.
+      // Wipe the record buffer, which may hold plaintext: unread data, or a rejected record.
       WipedMemory.during { unsafe SSL_free(ssl) }
     } else {
       unsafe SSL_free(ssl)
@@ -146,8 +146,8 @@ extension TLSSession {
   /// is blamed on another session.
   @inline(__always)
   private mutating func attempt(_ operation: (OpaquePointer) -> Int32) -> TLSProgress? {
-    // The queue is nearly always empty. Clearing it walks 16 entries, and checking first costs a
-    // twentieth of that.
+    // The queue is nearly always empty. So check it first: that costs a twentieth as much as
+    // clearing its 16 entries.
     if ERR_peek_error() != 0 { ERR_clear_error() }
     let result = unsafe operation(ssl)
     if result > 0 { return nil }
@@ -229,7 +229,8 @@ package enum TLSProgress: Equatable, Sendable {
   case done(hasMore: Bool)
   /// The session can continue only when the descriptor is readable.
   case wantsRead
-  /// The session has used the byte budget of this time slice. Other connections come first.
+  /// The session has read all the bytes that this time slice allows. The caller continues after it
+  /// has served other connections.
   case budgetSpent
   /// The peer has sent close_notify or closed the connection.
   case closed

@@ -3,8 +3,8 @@ import COpenSSL
 /// A key that encrypts session tickets. It consists of a name, an AES key and an HMAC-SHA256 key.
 ///
 /// The layout is HAProxy's: a name of 16 bytes, the AES key, and the HMAC key; both keys have 16
-/// bytes, or both have 32. The memory is wiped when the last reference is released, because the key
-/// decrypts every session that was resumed with its tickets.
+/// bytes, or both have 32. The memory is wiped when the last reference is released, because an
+/// attacker with the key could decrypt sessions that were resumed with its tickets.
 ///
 /// `@unchecked` is safe because only `init` writes to the storage.
 @safe
@@ -81,7 +81,7 @@ final class TicketKey: @unchecked Sendable {
   func prepare(
     cipher: OpaquePointer?, mac: OpaquePointer?, iv: UnsafePointer<UInt8>, encrypts: Bool
   ) -> Bool {
-    // Both keys are in the storage: after the name, each takes half of the rest.
+    // `bytes` holds the name, and then the AES key and the HMAC key, which have equal lengths.
     guard let base = unsafe bytes.baseAddress else { return false }
     let keyBytes = unsafe bytes.count / 2 - Self.nameBytes / 2
     let key = unsafe base + Self.nameBytes

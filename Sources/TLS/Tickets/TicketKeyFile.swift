@@ -58,9 +58,11 @@ struct TicketKeyFile {
     }
     guard let key = bytes.withBytes({ TicketKey($0) }) else {
       let reason = "line \(lineNumber): \(bytes.count) bytes, and a key has 48 or 80"
-      // Keys of 48 bytes have no padding, so several on one line are valid base64.
+      // The line may hold several keys. Keys of 48 bytes have no padding, so they are still valid
+      // base64 when joined.
       if bytes.count > 80 { throw .ticketKeys(path: path, reason: reason + ownLine) }
-      // `openssl rand -base64` wraps after 64 columns, base64(1) after 76, and no tool before 40.
+      // A line of 40 or more characters may be part of a wrapped key: `openssl rand -base64` wraps
+      // after 64 columns, base64(1) after 76, and no tool before 40.
       let hint = "; if the key is wrapped, write it on one line: `openssl rand 80 | base64 -w 108`"
       throw .ticketKeys(path: path, reason: reason + (text.count >= 40 ? hint : ""))
     }

@@ -20,7 +20,7 @@ import Sys
 /// certificate's DNS names or the client CAs change (see `setSessionIDContext`).
 package final class TicketKeyRing: Sendable {
   /// The interval at which the owner must call `rotate`. Because the two previous keys still
-  /// decrypt, a ticket is valid for at least twice as long.
+  /// decrypt, a ticket stays valid for at least two intervals.
   package static let rotationInterval = Duration.seconds(12 * 3600)
   /// How long a client may keep a ticket, in seconds: twice the rotation interval.
   static let ticketSeconds = 24 * 3600
@@ -79,8 +79,8 @@ package final class TicketKeyRing: Sendable {
     return keys.withLock { keys in
       if keys.areFromFile { return false }
       keys.encrypting = key
-      // If the process was suspended, several rotations may be due. Drop the keys that they would
-      // have dropped.
+      // If the process was suspended, several rotations may be due. Drop each key that would have
+      // expired meanwhile.
       let due = TicketKeyState(keys: keys.decrypting, rotated: keys.rotated).rotationsDue(at: now)
       keys.decrypting = [key] + keys.decrypting.prefix(max(0, Self.countMax - max(1, due)))
       keys.rotated = now

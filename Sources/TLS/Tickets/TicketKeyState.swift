@@ -26,8 +26,8 @@ package struct TicketKeyState: Sendable {
 
   /// The newest key first; at least one.
   let keys: [TicketKey]
-  /// The Unix time of the last rotation. A rotation that was caught up after a restart counts from
-  /// when it was due.
+  /// The Unix time of the last rotation. If a restart delayed that rotation, this is the time at
+  /// which it was due.
   package let rotated: Int64
 
   init(keys: [TicketKey], rotated: Int64) {
@@ -109,7 +109,7 @@ package struct TicketKeyState: Sendable {
 extension TicketKeyState {
   /// The file at `path`; nil if there is none.
   ///
-  /// - Throws: if `write` must not replace it.
+  /// - Throws: if `write` must not replace the file.
   private static func replaceableFile(at path: String) throws(TLSError) -> FileContents? {
     let file: FileContents?
     do {
