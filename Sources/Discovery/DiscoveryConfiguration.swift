@@ -8,22 +8,22 @@ package struct DiscoveryConfiguration: Sendable {
     case consul(ConsulSettings)
     /// `--vault-addr`
     case nodes(NodeURLs)
-    /// `--vault-seed`. With `requiresHTTPS`, not even an http seed may name an http leader.
+    /// `--vault-seed`. With `requiresHTTPS`, an http leader is refused even if the seed is http.
     case seeds(NodeURLs, requiresHTTPS: Bool)
   }
 
   package var source: Source
   /// How long the last target is used while nothing confirms it; zero: without limit.
   package var staleLimit: Duration
-  /// How long the target stays after it was deregistered. With probes, it then only yields to a
-  /// listed node that reports itself active.
+  /// How long the target stays after it was deregistered. With probes, it stays longer if it still
+  /// reports itself active, until a listed node does so too.
   package var vanishGrace: Duration
   package var targets: TargetGuard
   /// Whether to publish a `Route`, for the passthrough port.
   package var findsRoutes = false
-  /// What the last process knew.
+  /// What the previous process saved in the state file.
   package var saved = SavedState(options: "")
-  /// Where that is stored, for messages.
+  /// The state file's path, for messages.
   package var stateFile: String?
   /// This program's version, for `User-Agent`.
   package var version: String
@@ -94,12 +94,12 @@ package struct DiscoveryConfiguration: Sendable {
 
   /// For libcurl's wakeup, and for the certificate files that a new connection reads.
   private static let ownDescriptors = 4
-  /// For a node that is probed at known addresses: a connection to each of two.
+  /// A node that is probed at known addresses can have connections to two of them.
   private static let descriptorsOfANode = 2
-  /// For getaddrinfo(3), which runs once at a time for each name: its sockets and a file.
+  /// The sockets and the file that one getaddrinfo(3) opens. Each name has one lookup at a time.
   private static let descriptorsOfALookup = 3
-  /// The nodes, in a catalog or behind a name, that descriptors are reserved for. A cluster
-  /// usually has five.
+  /// How many nodes are assumed to be in Consul's catalog or behind a name. A cluster usually has
+  /// five.
   private static let assumedNodes = 16
 
   /// Warnings about TLS towards Consul and the nodes.
@@ -115,7 +115,7 @@ package struct DiscoveryConfiguration: Sendable {
     return warnings
   }
 
-  /// With Consul, only https nodes are probed.
+  /// Whether any probe uses TLS. True with Consul, where only https nodes are probed.
   var probesUseTLS: Bool { urls?.addresses.contains { $0.target.scheme == .https } ?? true }
 
   /// Nil if probes are off.
@@ -162,8 +162,9 @@ package enum DiscoveryError: Error, Equatable, Sendable {
   }
 }
 
-/// Refuses addresses with a password. Call it with a whole list, before an error can quote a part
-/// of it: a comma in a password splits it, and the rest of it looks like another address.
+/// Refuses addresses with a password. Call it with the whole list, before another error can quote
+/// an item. A comma in a password splits the address, and a part of the password then looks like
+/// another address.
 ///
 /// - Throws: `.invalid`, naming `option`.
 package func refusePasswords(

@@ -11,9 +11,9 @@ package final class DiscoveryThread: @unchecked Sendable {
   /// The shortest time between two reloads. A reload cancels all open requests. If reloads came
   /// faster than responses, no response would ever arrive.
   static let reloadInterval = Duration.seconds(2)
-  /// The longest wait of the thread, also if there is nothing to do: so it is soon known to hang.
+  /// The longest that the thread waits, even when idle, so that `check` soon notices a hang.
   private static let waitMax = Duration.seconds(1)
-  /// The thread hangs if it has not iterated for this many calls of `check`.
+  /// The thread counts as hung if it has not iterated during this many calls of `check`.
   static let missedChecksMax = 5
 
   private let configuration: DiscoveryConfiguration
@@ -135,7 +135,7 @@ package final class DiscoveryThread: @unchecked Sendable {
       machine.record(clients: countClients(), now: time.now())
       machine.isTargetPaused = cell.isPaused
       driver.send(machine)
-      // Only now: `send` has withdrawn a target that expired while the thread hung.
+      // Beat only after `send`, which withdraws a target that expired while the thread hung.
       heartbeat.beat()
       var deadline = min(nextHostsUpdate, time.now().monotonic + Self.waitMax)
       if isReloading.load(ordering: .acquiring) { deadline = min(deadline, nextReload) }
@@ -146,7 +146,7 @@ package final class DiscoveryThread: @unchecked Sendable {
     driver.loop.cancelAll()
   }
 
-  /// Logs that libcurl cannot wait for responses: once, until it can wait again.
+  /// Logs an error each time that libcurl becomes unable to wait for responses.
   private func warnOfFailure() {
     if driver.loop.isFailing, !isFailing {
       log.error(
@@ -160,8 +160,8 @@ package final class DiscoveryThread: @unchecked Sendable {
   }
 
   /// Updates this machine's names and addresses. If the kernel does not return the addresses, the
-  /// known ones stay in use. This is logged, because without any the guard against redirects to
-  /// ourselves can compare names only.
+  /// known ones are kept. The failure is logged, because without addresses `TargetGuard` can
+  /// recognize this redirector only by name.
   ///
   /// - Returns: whether names or addresses changed.
   private func updateLocalHosts(_ machine: DiscoveryMachine) -> Bool {

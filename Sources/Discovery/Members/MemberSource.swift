@@ -3,9 +3,9 @@ import Sys
 
 /// Finds the members of a cluster. It does no I/O: it returns requests, and is given their results.
 protocol MemberSource {
-  /// Whether it tracks the members' state itself, as Consul does. Its responses then confirm the
-  /// target, its list expires, and a missing member has been deregistered. Otherwise only probes
-  /// tell whether discovery works.
+  /// Whether the source tracks the members' state itself, as Consul does. Its responses then
+  /// confirm the target, its list expires, and a missing member has been deregistered. With any
+  /// other source, only probes tell whether discovery works.
   var isRegistry: Bool { get }
   /// Whether it finds members by querying the nodes for their leader.
   var followsLeaders: Bool { get }
@@ -20,27 +20,27 @@ protocol MemberSource {
   /// Where the seeds are, with their ports.
   func seedAddresses(_ dns: DNSCache) -> [SocketAddress]
 
-  /// The names that it needs resolved.
+  /// The host names that the source needs resolved.
   func hosts(_ dns: DNSCache) -> [String]
-  /// Those of them that are in the options.
+  /// The names among `hosts` that come from the options.
   func configuredHosts(_ dns: DNSCache) -> [String]
-  /// Whether everything has been tried once.
+  /// Whether the source has tried each of its servers or names once.
   func isComplete(_ dns: DNSCache) -> Bool
-  /// Nil for a registry, whose lists come from `handle`.
+  /// The members as they are known now. Nil for a registry, whose lists come from `handle`.
   func list(_ dns: DNSCache) -> MemberList?
   /// Describes the current target anew when the list no longer has it.
   func unlisted(_ member: Member, _ dns: DNSCache) -> Member
   /// Adds what the state file does not say about the last process's target.
   func restored(_ saved: Member) -> Member
 
-  /// The request that is due. It has one open request at most.
+  /// The request that is due, if any. A source has at most one open request.
   mutating func request(now: MonotonicTime) -> OutboundRequest?
   mutating func handle(_ result: OutboundResult, now: MonotonicTime) -> SourceUpdate?
   mutating func handle(token: Result<String, DiscoveryError>, now: MonotonicTime)
   /// Starts over. Its open request has been cancelled.
   mutating func reload(now: MonotonicTime)
 
-  /// Learns from a health probe. This and the next one return whether `list` may have changed.
+  /// Learns from a probe. Both `observe` methods return whether `list` may have changed.
   mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool
   mutating func observe(leader: OutboundResult, from endpoint: NodeEndpoint, now: MonotonicTime)
     -> Bool
@@ -78,7 +78,8 @@ struct SourceContext {
   let userAgent: String
   /// Returns numbers in 0..<1, for jitter.
   let random: () -> Double
-  /// Asks the routing table, which does not block.
+  /// Returns the local address from which `peer` is reached. It asks the routing table, which does
+  /// not block.
   var sourceAddress: (_ peer: SocketAddress) -> SocketAddress? = Sys.sourceAddress(towards:)
 }
 
@@ -97,15 +98,15 @@ enum SourceUpdate {
 
 /// The members that a source has found.
 struct MemberList: Equatable, Sendable {
-  /// The most members of a list. Each probe result is judged together with all of them.
+  /// The size limit of a list. Each probe result causes a pass over all members.
   static let membersMax = 1000
 
-  /// No two have the same target. If there are too many to probe, the first ones are.
+  /// No two members have the same target. If there are too many, only the first are probed.
   var members: [Member]
   var completeness = Completeness.complete
   /// A registry's own view, for display. It includes nodes without a usable target.
   var entries: [Entry] = []
-  /// What is wrong, although there is a list.
+  /// A problem for the operator to fix, although there is a list.
   var warning: String?
   /// Why the list may lack the active node. It is shown only while there is no target.
   var hint: String?
@@ -130,7 +131,7 @@ struct MemberList: Equatable, Sendable {
     /// A summary of its health checks.
     let checks: String
     let link: Link
-    /// A tag of `--require-tag` that it lacks, and would not gain as the leader.
+    /// A tag of `--require-tag` that the entry lacks, and would not gain as the leader.
     let missingTag: String?
     /// The ID of the check that marks the active node, if it lacks that check.
     let missingCheck: String?

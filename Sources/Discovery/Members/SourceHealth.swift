@@ -3,10 +3,12 @@ import Sys
 
 /// Whether discovery gets responses, and when the target was last confirmed.
 ///
-/// An unconfirmed target is kept because Vault may work while Consul is down, but only until
-/// `--stale-limit`, because an old address is a risk to tokens. A leaderless Consul that still
-/// lists the node as active extends this. Health fails sooner, after `--health-stale`, since other
-/// redirectors may know better; its default outlasts an election in Consul.
+/// An unconfirmed target is kept, because Vault may work while Consul is down. It is dropped after
+/// `--stale-limit`, because tokens could reach whoever has the old address. A Consul without a
+/// leader still confirms a node that it lists as active.
+///
+/// The health check fails sooner, after `--health-stale`, since other redirectors may have newer
+/// information. That flag's default outlasts an election in Consul.
 struct SourceHealth {
   enum Failure {
     case noResponse, partial, stale
@@ -28,15 +30,16 @@ struct SourceHealth {
 
   var isFailing: Bool { state == .silent || state == .expired }
 
-  /// When what is known becomes too old to use. The time also runs while the source seems to
-  /// respond, since a hanging query is noticed late.
+  /// When the last confirmation reaches `--stale-limit`; nil without a confirmation or a limit. The
+  /// time runs even while the source seems to work, since a hanging query is noticed late.
   var staleAt: MonotonicTime? { lastKnown.flatMap(staleTime(after:)) }
 
   func staleTime(after confirmation: Moment) -> MonotonicTime? {
     staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
-  /// The same, while there is something to expire.
+  /// `staleAt`, if there is a target or the source is failing and has not expired yet; otherwise
+  /// nil.
   func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
   /// A registry has responded with `list`.
@@ -51,11 +54,12 @@ struct SourceHealth {
     case .complete, .partial:
       succeed(at: now)
       error = list.warning
-      // With probes, the target can be a node that the registry lists as a standby.
+      // With probes, the target may be listed as a standby, and such a list does not confirm it.
       if !isProbed || target == nil || listsTarget { confirm(at: now) }
     case .stale:
       fail(list.warning ?? "the response is stale", as: .stale)
-      // A stale list confirms that no node is active only if no better one has said so.
+      // Without a target, a stale list counts as a confirmation only if no better list came before
+      // it.
       let isBestKnown = previous == nil || previous?.completeness == .stale
       if listsTarget || (target == nil && isBestKnown) { confirm(at: now) }
     }
@@ -64,11 +68,11 @@ struct SourceHealth {
   mutating func record(probe state: HealthState, hasTarget: Bool, now: Moment) {
     guard isMeasuredByProbes, state.isReported else { return }
     succeed(at: now)
-    // Only its own response confirms a target.
+    // Any node's response confirms the lack of a target. A target is confirmed only by its own.
     if !hasTarget { confirm(at: now) }
   }
 
-  /// Fails if probes are all there is, and no node responds to them.
+  /// Without a registry, records a failure if no node responds to probes.
   ///
   /// - Parameter warning: what is wrong with the list of members.
   mutating func review(_ prober: Prober?, warning: String?) {
@@ -80,7 +84,7 @@ struct SourceHealth {
     }
   }
 
-  /// What was known before stays in use.
+  /// Records a failure. What was known before stays in use.
   mutating func fail(_ reason: String, as failure: Failure = .noResponse) {
     if !isFailing { state = .silent }
     error = reason
@@ -90,7 +94,7 @@ struct SourceHealth {
 
   mutating func confirm(at time: Moment) { lastKnown = time }
 
-  /// The last process's target is used, and ages from its confirmation.
+  /// Adopts the saved target's confirmation time, so that `--stale-limit` runs on from there.
   mutating func restore(confirmed time: Moment) {
     lastSuccess = time
     lastKnown = time

@@ -13,9 +13,10 @@ enum HealthState: Equatable, Sendable {
   case sealed
   /// No longer a member of the raft cluster.
   case removed
-  /// Vault's own 500, with its text. A leader that has lost its storage has lost its lock too.
+  /// Vault's own 500, with its text. It usually means lost storage. The node counts as not active,
+  /// since a leader that has lost its storage has lost its lock too.
   case internalError(String)
-  /// The response is not Vault's health; with its status and the likely cause.
+  /// The response is not a Vault health response; with its status and the likely cause.
   case unexpected(Int, String)
   /// The port has refused plain HTTP.
   case expectsTLS
@@ -41,7 +42,7 @@ enum HealthState: Equatable, Sendable {
 
   static let servingStatuses = statuses.filter(\.state.isServing).map(\.status)
 
-  /// 0 for no response.
+  /// The HTTP status; 0 if there was no response.
   var status: Int {
     switch self {
     case .unexpected(let status, _): status
@@ -78,7 +79,7 @@ enum HealthState: Equatable, Sendable {
   /// Whether the node is up, but has rejected the probe. That says nothing about its role.
   var isProbeRejected: Bool { reported == .rateLimited || reported == .unauthorized }
 
-  /// For health, metrics and the log.
+  /// The state as health, metrics and the log show it.
   var reported: NodeState {
     switch self {
     case .active: .active
@@ -131,7 +132,7 @@ struct HealthReport: Equatable, Sendable {
   private(set) var clusterID: String?
   /// How long a rate-limited node wants to be left alone.
   private(set) var retryAfter: Duration?
-  /// Of a probe that has timed out.
+  /// Whether a probe that timed out had completed a TLS handshake.
   private(set) var handshake = OutboundFailure.Handshake.missing
 
   /// The fields that all versions of Vault and OpenBao have.
@@ -233,8 +234,8 @@ struct LeaderReport: Decodable, Equatable {
     self = report
   }
 
-  /// When the responding node became active; nil if it is not, or does not say. A text that is not
-  /// a time is earlier than all times.
+  /// When the responding node became active; nil if it is not active, or does not say. An invalid
+  /// time counts as the distant past.
   var activeSince: Date? {
     guard is_self == true, let text = active_time?.clipped(to: 64) else { return nil }
     return (try? Date.ISO8601FormatStyle().parse(text)) ?? .distantPast

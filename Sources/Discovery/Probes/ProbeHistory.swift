@@ -1,32 +1,33 @@
 import Redirect
 import Sys
 
-/// When a node was probed, and what is still to come, as a decision sees it.
+/// A snapshot of one node's probe times and pending requests, for `decide`.
 struct ProbeHistory: Equatable {
-  /// A slow address gets no longer than this for its samples.
+  /// The longest wait for all samples of a slow load balancer.
   private static let samplingTime = Duration.seconds(2)
 
   /// When the last probes ended, the newest last.
   let endTimes: [MonotonicTime]
-  /// When the last probe was sent to which Vault responded.
+  /// The send time of the latest probe that Vault responded to.
   let respondedAt: MonotonicTime
   /// When it last reported itself active.
   let activeAt: MonotonicTime?
   /// It has no address, and the lookup for one has failed.
   let isUnresolvable: Bool
   let hasCluster: Bool
-  /// A seed may be a load balancer, and one response then says little about the nodes behind it.
+  /// See `ProbedNode.mayBeBalancer`.
   let mayBeBalancer: Bool
   let hasLeaderQuery: Bool
   /// A probe is open, and not late.
   let isResultImminent: Bool
   let suspicion: Suspicion
-  /// With seeds: nothing else responds that could name a successor of this node.
+  /// With seeds: no other node or seed responds, so none could name this node's successor.
   let isLastKnownNode: Bool
   /// See `ClusterPath.mayBeSplit`.
   let mayBeBeyondPartition: Bool
 
-  /// Whether all that serves at its address has been probed since `time`.
+  /// Whether the node has been probed since `time`. A possible load balancer needs a full series of
+  /// samples, or `samplingTime`.
   func isProbed(since time: MonotonicTime) -> Bool {
     guard let last = endTimes.last else { return isUnresolvable }
     guard mayBeBalancer else { return last >= time }

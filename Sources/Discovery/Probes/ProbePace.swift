@@ -1,8 +1,8 @@
 import Sys
 
-/// The pause between two probes of the active node. A fault costs the calls that are redirected until
-/// the next probe, so the node is probed as often as clients have arrived in the last second. That is
-/// never more than one extra probe for each of them.
+/// The pause between two probes of the active node. When that node fails, each client that is
+/// redirected before the next probe fails too. So the pause is the mean time between clients in the
+/// last second, within limits. That costs at most one extra probe for each client.
 ///
 /// After a node has rate-limited a probe, the pause stays at its longest until SIGHUP or a restart.
 struct ProbePace {
@@ -10,7 +10,7 @@ struct ProbePace {
   private static let shortestPause = Duration.milliseconds(20)
   private static let period = Duration.seconds(1)
 
-  /// A node has rate-limited a probe. Extra ones would use up the quota of the clients.
+  /// A node has rate-limited a probe. Faster probes would use up the clients' quota.
   var isRateLimited = false
   private var pauseOfClients = longestPause
   private var periodStart: (time: MonotonicTime, clients: UInt64)?

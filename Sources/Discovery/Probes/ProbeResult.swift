@@ -2,14 +2,13 @@
 enum ProbeResult: Equatable, Sendable {
   case pending
   case active
-  /// The node was active, and its next response is late. A node that is being sealed does not
-  /// respond until it is sealed.
+  /// The node was active, and its next response is late, as happens while a node is being sealed.
   case overdue
   /// The node reports that it is not active, or refuses connections.
   case inactive(HealthState)
   case unexpected(HealthState)
-  /// The last probes have not reported its state. `misses` of them count against the node: the fault
-  /// was not on our side.
+  /// The last probes did not get the node's state. `misses` counts those that are blamed on the
+  /// node, and not on this host.
   case failed(HealthState, misses: Int)
 
   /// - Parameter counts: whether a missing response counts against the node.

@@ -36,13 +36,14 @@ package struct ProbeSettings: Sendable {
       ],
       timeout: timeout, connectTimeout: timeout, bodyBytesMax: 64 << 10, security: security,
       connectionAgeMax: connectionAgeMax,
-      // A sample of a load balancer is a probe and a leader query of the same node.
+      // Keep a sample's connection open, so that the leader query reaches the same node behind a
+      // load balancer.
       followedStatuses: isHealth && connectionAgeMax == .zero ? HealthState.servingStatuses : [],
       watchesConnection: isHealth)
   }
 
-  /// Whether libcurl probes both over the same connections. With `VAULT_TLS_SERVER_NAME`, it does so
-  /// for all URLs that lead to one address.
+  /// Whether libcurl probes both endpoints over the same connections. With `VAULT_TLS_SERVER_NAME`,
+  /// it does so for all URLs that lead to one address.
   func sharesConnections(_ first: NodeEndpoint, with second: NodeEndpoint) -> Bool {
     func pool(of endpoint: NodeEndpoint) -> (url: String, server: String) {
       let request = request(.health(endpoint), userAgent: "", connectionAgeMax: .zero)
@@ -59,11 +60,11 @@ enum Probe: Hashable, Sendable {
 
   /// The age up to which a connection is reused. A new one verifies the certificate again.
   static let connectionAgeMax = Duration.seconds(60)
-  /// The same for a seed. A move of its load balancer to another cluster shows on a new connection,
-  /// and is followed 30 s later.
+  /// The age limit for a seed's connection. If its load balancer moves to another cluster, a new
+  /// connection shows that, and clients move 30 s later.
   static let seedConnectionAgeMax = Duration.seconds(55)
-  /// The same while there is no target: behind a virtual address or a load balancer, only a new
-  /// connection can reach another node.
+  /// The age limit while there is no target. Behind a virtual address or a load balancer, only a
+  /// new connection can reach another node.
   static let searchConnectionAgeMax = Duration.seconds(1)
 
   /// The pause after a node has rejected a request. Probes must not use up the clients' quota.

@@ -3,27 +3,28 @@ import Sys
 /// Notices when a probe has been open longer than the node's probes usually take. Its timeout is that
 /// of TCP's retransmission timer: `srtt + max(5 ms, 4 × rttvar)` (RFC 6298 §2).
 ///
-/// That timeout is often wrong, so the stages that follow it cost more only as they become surer.
+/// That timeout often expires for a healthy node. So the first `Stage` costs little, and the later
+/// ones do more as a fault becomes likelier.
 ///
-/// A lost packet delays new clients until TCP has retransmitted it. No stage changes health, the
-/// reported active node or relayed connections. After the probe's own timeout, the node stays
-/// suspect until it is down, this host is cut off, or no node has responded for
+/// One lost packet of a probe thus delays new clients until TCP has retransmitted it. No stage
+/// changes health, the reported active node or relayed connections. Once the probe itself has timed
+/// out, the node stays suspect until it is down, this host is cut off, or no node has responded for
 /// `Prober.silenceMax`.
 struct ResponseTimer {
   enum Stage: Comparable {
     case onTime
     /// The timeout has passed. Clients wait, but nothing is counted or logged.
     case timedOut
-    /// They have waited for `lateDelay`.
+    /// The timeout passed `lateDelay` ago. The wait of clients is now counted.
     case late
-    /// The node yields to another active one, and the search for that begins.
+    /// The search for another active node begins, and such a node would replace this one.
     case overdue
   }
 
   private static let marginMin = Duration.milliseconds(5)
   private static let lateDelay = Duration.milliseconds(50)
   private static let overdueDelay = Duration.milliseconds(250)
-  /// Applies until the first response, as in the RFC: the node may be far away.
+  /// The timeout until the first response, as in the RFC: the node may be far away.
   private static let initialTimeout = Duration.seconds(1)
   /// The round trips of a probe that has to connect: TCP, TLS 1.3, and the request.
   private static let connectingRoundTrips = 3
@@ -31,7 +32,7 @@ struct ResponseTimer {
   /// Nil before the first response.
   private var estimate: (smoothed: Duration, variation: Duration)?
   private var open: (since: MonotonicTime, roundTrips: Int)?
-  /// It does not go back until a probe ends, also if a reload replaces that probe.
+  /// The stage is reset only when a probe ends, and not when a reload replaces the open probe.
   private(set) var stage = Stage.onTime
 
   /// A response can be expected at any moment.
@@ -68,7 +69,8 @@ struct ResponseTimer {
     defer { open = nil }
     guard let (since, roundTrips) = open, hasResponse else { return }
     var sample = (now - since) / roundTrips
-    // One stall must not hide the fault that often follows it. A slower path is learned in steps.
+    // Cap the sample, or one stall would raise the timeout and hide the fault that often follows
+    // it. A slower path is still learned, in steps.
     if let roundTripTimeout { sample = min(sample, roundTripTimeout * 2) }
     guard let (smoothed, variation) = estimate else {
       estimate = (sample, sample / 2)

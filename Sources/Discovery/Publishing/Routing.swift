@@ -1,15 +1,16 @@
 import Redirect
 import Sys
 
-/// Where the passthrough port connects to for one member.
+/// The addresses at which the passthrough port connects to one member.
 enum Routing: Equatable {
   case found([SocketAddress])
   /// Its name is being resolved.
   case pending
   case impossible(String)
 
-  /// The addresses at which the member is probed, or else those of its URL's name, and then its
-  /// registered address. Consul's node names often do not resolve here, or to a loopback address.
+  /// Uses the addresses at which the member is probed, or else resolves its URL's name. The
+  /// registered address is added last, because Consul's node names often do not resolve here, or
+  /// resolve to loopback.
   ///
   /// - Parameter hasLookedUp: whether a lookup of a name has ended.
   init(_ member: Member, _ targets: TargetGuard, hasLookedUp: (String) -> Bool) {

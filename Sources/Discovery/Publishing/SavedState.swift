@@ -6,12 +6,12 @@ package import Telemetry
 /// What discovery keeps for the next process. It is stored as JSON, and holds no secret.
 ///
 /// The file is replaced atomically on a change, once a minute and at a stop. If that fails, as on a
-/// full disk, a former target is removed in place, or else the file is emptied. Only a file that is
-/// empty or recognizably ours is written. One that is damaged, of another version or from other
-/// discovery options only causes a warning.
+/// full disk, and the file names an outdated target, it is overwritten without the target, or else
+/// emptied. Only a file that is empty or recognizably ours is written. A file that is damaged, of
+/// another version or from other discovery options is ignored with a warning.
 ///
-/// `--print-target`, `--diagnose`, the setup command and the restart's trial never write the file.
-/// They read all but the target, so that a token which Consul rejects cannot pass.
+/// `--print-target`, `--diagnose`, the setup command and `RestartTrial` never write the file. They
+/// ignore its target, which would hide a fault such as a token that Consul rejects.
 ///
 /// This is a stored format, a JSON object with these keys:
 ///
@@ -20,8 +20,8 @@ package import Telemetry
 /// - `target`, if there is one: its `url` and `name`, its registered `address` if any, when it was
 ///   last `confirmed` in Unix time, and whether a probe has `verified` it. Without that last key,
 ///   the target counts as verified if there is a `cluster`.
-/// - `cluster`, once one is chosen: its `id`, whether it has only ever been a `single` listed node,
-///   and the IDs seen `beside` it. The key `addresses` of older files is ignored.
+/// - `cluster`, once one is chosen: its `id`, whether it has only ever had a `single` node, and the
+///   IDs of other clusters seen `beside` it. The key `addresses` of older files is ignored.
 /// - `leaders`: the URLs of past leaders.
 /// - `disowned`: the URLs of nodes that are excluded as clones.
 package struct SavedState: Codable, Equatable, Sendable {
@@ -71,7 +71,7 @@ package struct SavedState: Codable, Equatable, Sendable {
 
   package var json: [UInt8] { Array(jsonLine(self).utf8) }
 
-  /// Whether they differ in more than the time of the confirmation.
+  /// Whether the two states differ in more than `target.confirmed`.
   package func differs(from other: SavedState) -> Bool {
     var copy = self
     if let time = other.target?.confirmed { copy.target?.confirmed = time }
@@ -99,12 +99,13 @@ extension SavedState {
     try ReplaceableFile.read(path, bytesMax: 4 << 20, followsLink: true, isOurs: isOurs)
   }
 
-  /// The format has no magic string, so its keys stand in for one.
+  /// Whether this program wrote the file. The format has no magic string, so this looks for its
+  /// keys.
   private static func isOurs(_ file: FileContents) -> Bool {
-    // An editor adds white space, and a power failure can leave zeros.
+    // Ignore white space, which an editor adds, and zeros, which a power failure can leave.
     let text = file.text.utf8.filter { $0 > 0x20 }
-    // A truncated file, even an empty one, begins like a whole one. Up to 3.1.0, a cluster had
-    // `addresses`.
+    // Accept a truncated or empty file if it matches the start of a state file. Up to release
+    // 3.1.0, `cluster` began with the key `addresses`.
     let openings = [#"{"cluster":{"beside":["#, #"{"cluster":{"addresses":["#, #"{"disowned":["#]
     if openings.contains(where: { zip(text, $0.utf8).allSatisfy(==) }) { return true }
     return [#""leaders":["#, #""options":""#, #""version":"#].allSatisfy { text.contains($0.utf8) }
@@ -114,12 +115,13 @@ extension SavedState {
 /// The last process's target.
 ///
 /// It is used if the first query to Consul fails or, in the other modes, if the first probes fail.
-/// If Consul has not responded within a second, a process with probes also probes it. Without
-/// probes the node may be dead, so clients wait for Consul's response or failure, for up to 8 s.
+/// With probes, the node is also probed if Consul has not responded within a second. Without
+/// probes, clients wait up to 8 s for Consul's response or failure, since the saved node may be
+/// dead.
 ///
 /// `--stale-limit` keeps running, and `--allow-target` and `--cluster-id` are checked again. But
-/// the target is only a URL: if its name has moved to a host that rejects probes, that host gets
-/// clients without a check of its cluster, until a node reports itself active.
+/// the saved target is only a URL. If its name has moved to a host that rejects probes, that host's
+/// cluster cannot be checked, and the host gets clients until a node reports itself active.
 struct RestoredTarget {
   let member: Member
   let confirmed: Moment
@@ -127,7 +129,8 @@ struct RestoredTarget {
 }
 
 extension SavedState {
-  /// Nil if it is invalid, of another cluster, from the future, or older than `staleLimit`.
+  /// The saved target; nil if it is invalid, of another cluster than the pin, dated in the future,
+  /// or older than `staleLimit`.
   func restoredTarget(pinnedCluster: String?, staleLimit: Duration, now: Moment) -> RestoredTarget?
   {
     guard let target, let url = URLParts(target.url).origin else { return nil }
@@ -140,7 +143,7 @@ extension SavedState {
 
     var member = Member(ActiveNode(target: url, name: sanitized(target.name)))
     member.registeredAddress = target.address.flatMap { SocketAddress(numeric: $0, port: url.port) }
-    // Only probes reveal the cluster.
+    // For a file without `verified`: a saved cluster shows that probes were on.
     let wasProbed = cluster != nil
     return RestoredTarget(
       member: member,

@@ -3,14 +3,13 @@ import Redirect
 /// Merges the members that lead to one node, such as a seed's IP address and the node's `api_addr`.
 ///
 /// The node is shown and counted once, but still probed under each name, which adds to its load.
-/// The rule of `supersedes` costs one more change of the target when a service definition's check
-/// is briefly critical.
 enum Aliases {
-  /// - Parameter target: the current one. A node keeps that URL as long as it can.
+  /// - Parameter target: the current target. Its node keeps that URL as long as possible.
   static func merge(_ nodes: [Node], target: RedirectTarget?) -> [Node] {
     var merged: [Node] = []
     for node in nodes {
-      // A registry may list a thousand nodes, of which only the probed ones have addresses.
+      // Skip the search for nodes that are not probed, which have no addresses. A registry may list
+      // a thousand.
       guard !node.addresses.isEmpty, let index = merged.firstIndex(where: { isSame($0, node) })
       else {
         merged.append(node)
@@ -26,8 +25,9 @@ enum Aliases {
     return merged
   }
 
-  /// A shared address is not enough: a proxy may route by name, or one name may fail verification.
-  /// A seed is probed less often than the target, so its state may lag.
+  /// Whether two members are one node. A shared address is not enough, since a proxy may route by
+  /// name, or one name may fail verification. So their cluster and state must agree too. A seed's
+  /// state may differ, because a seed is probed less often than the target.
   private static func isSame(_ first: Node, _ second: Node) -> Bool {
     guard first.addresses.contains(where: second.addresses.contains) else { return false }
     guard !first.isExcluded, !second.isExcluded else { return false }
@@ -38,7 +38,7 @@ enum Aliases {
     return first.state?.reported == second.state?.reported
   }
 
-  /// Which URL stands for the node. The first criterion that differs decides.
+  /// Whether the merged node takes the URL of `first`. The first criterion that differs decides.
   private static func isPreferred(_ first: Node, to second: Node, target: RedirectTarget?) -> Bool {
     if supersedes(first, second) { return true }
     if supersedes(second, first) { return false }
@@ -52,11 +52,12 @@ enum Aliases {
     return first.node.name < second.node.name
   }
 
-  /// After a change of `api_addr`, the old registration can stay in Consul, critical. Its name still
-  /// passes probes at its last address when clients can no longer resolve it.
+  /// Whether Consul marks `node` as active and `alias` as critical, so that `node` wins. After a
+  /// change of `api_addr`, the old registration can stay in Consul, and pass probes although
+  /// clients can no longer resolve its name. The price is one more change of target when a service
+  /// definition's check is briefly critical.
   ///
-  /// This is no general rank for `.active`: between two healthy names, that would move the target
-  /// back after each overdue probe.
+  /// A healthy alias is not superseded, or the target would move back after each overdue probe.
   private static func supersedes(_ node: Node, _ alias: Node) -> Bool {
     guard case .unhealthy = alias.claim else { return false }
     return node.claim == .active

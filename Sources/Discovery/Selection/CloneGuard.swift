@@ -1,39 +1,43 @@
 import Redirect
 import Sys
 
-/// Keeps clients from a clone of the cluster, such as a restored snapshot, which has the same
-/// `cluster_id` and may have as many votes. A clone is known by appearing beside a working cluster,
-/// with a leader that none of our nodes names.
+/// Keeps clients away from a clone of the cluster, such as a restored snapshot, which has the same
+/// `cluster_id` and may have as many votes. A clone is recognized because it appears beside a
+/// working cluster, with a leader that none of our nodes names.
 ///
-/// Nothing here is saved, because a mark would outlive its reason.
+/// Nothing here goes in the state file, where a mark (rule 2) would outlast its cause.
 ///
 /// These rules apply with probes, but not with seeds:
 ///
-/// 1. A node is familiar once it was the target, or has responded during the start or while there
-///    was no target. No unfamiliar node replaces an unchallenged target; see `Selection`.
-/// 2. Another leader and its voters are a clone if none of them is familiar, a standby names the
-///    active target, and they have no more votes than the target or their leader is marked. They
-///    get no client and no vote. After `markTime` they are marked, which has the same effect.
-/// 3. Marks last while a listed familiar node responds or is not yet down, or a listed standby is
-///    neither a clone's nor excluded. A mark ends when its node leaves the list, is a familiar
-///    leader's standby, or leads a majority of itself and the unmarked nodes.
+/// 1. A node is *familiar* once it was the target, or has responded during the start or while there
+///    was no target. No unfamiliar node replaces the target while `Selection.isTargetUnchallenged`.
+/// 2. While the target is active and a standby votes for it, another leader and its voters count as
+///    a clone if none of them is familiar. They must also have no more votes than the target,
+///    unless their leader is marked. They get no clients and no vote. After `markTime` they are
+///    *marked*, and then count as a clone without these conditions.
+/// 3. All marks end when our cluster is gone; see `forgetWhatIsGone`. A node's own mark ends when
+///    the node leaves the list, becomes a familiar leader's standby, or leads a majority of the
+///    unmarked nodes plus itself.
 ///
-/// Simply keeping the target would lock in a clone that came first. Naming our leader proves
-/// nothing, since a clone's standbys do so until they elect their own. A restored Consul also lists
-/// the original nodes for a minute. These limits remain:
+/// Simpler rules would fail. Always keeping the target would lock in a clone that came first. A
+/// vote for our leader does not show that a node is ours: a clone's standbys name our leader until
+/// they elect their own.
 ///
-/// - A clone can get clients with more votes, beside a cluster of one node, or while ours is
-///   stopped. Consul's maintenance mode does not take them away again.
+/// These limits remain:
+///
+/// - A clone can get clients if it has more votes, or if our cluster is stopped or has only one
+///   node. Putting the clone in Consul's maintenance mode does not take those clients away.
 /// - A clone that has become familiar, even while sealed, can cause 503 until one cluster stops.
-/// - With redacted addresses, a clone can get clients during our election, and a deposed leader
-///   that stays active keeps them against an unfamiliar node.
+/// - A Consul that was restored from a snapshot lists the original cluster's nodes for a minute.
+/// - With `redact_addresses`, a clone can get clients during our election. A deposed leader that
+///   stays active also keeps its clients if its successor is unfamiliar.
 struct CloneGuard {
   private static let markTime = LeaderVote.disownTime
   private static let familiarMax = 128
 
-  /// The nodes that cannot be a clone's, each with the time at which it last qualified.
+  /// The familiar nodes (rule 1), each with the time at which it last qualified.
   private var familiar: [RedirectTarget: MonotonicTime] = [:]
-  /// Until the source has given a list, and every probed node has a result.
+  /// True until the member source has given a list, and every probed node has a result.
   private var isStarting = true
   /// The nodes that the last complete count found to be a clone's, and since when.
   private var suspectedSince: [RedirectTarget: MonotonicTime] = [:]
@@ -49,7 +53,7 @@ struct CloneGuard {
 
   // MARK: Familiar nodes
 
-  /// - Parameter nodes: without those that are disowned.
+  /// Updates the familiar nodes. `nodes` must not include disowned nodes.
   mutating func learn(_ nodes: [Node], target: RedirectTarget?, hasList: Bool, now: MonotonicTime) {
     if let target { familiar[target] = now }
     if target == nil || isStarting {
@@ -81,7 +85,9 @@ struct CloneGuard {
     marked.subtract(joined.flatMap(\.allTargets))
   }
 
-  /// A clone is kept out only while our cluster is there.
+  /// Forgets the clone's nodes that have left the list, or all of them once our cluster is gone.
+  /// Our cluster is there while the list has a familiar node that responds or is not yet down, or a
+  /// standby that is neither a clone's nor excluded.
   private mutating func forgetWhatIsGone(among nodes: [Node]) {
     if marked.isEmpty, suspectedSince.isEmpty { return }
     let listed = nodes.filter(\.isListed)
@@ -102,7 +108,7 @@ struct CloneGuard {
     return active.filter { $0.target != target }.flatMap { leader -> [Node] in
       let followers = voters.filter { $0.names(leader) }
       let isUnfamiliar = !isFamiliar(leader) && !followers.contains(where: isFamiliar)
-      // Once it is marked, a clone may grow.
+      // A marked clone stays a clone even if it gains more votes than the target.
       let isSmall = followers.count <= ourVotes || isMarked(leader)
       return isUnfamiliar && isSmall && !leader.names(ours) ? [leader] + followers : []
     }

@@ -1,16 +1,17 @@
 import Sys
 
-/// When the configured addresses have shown which cluster. A load balancer, or a name server that
-/// rotates its records, shows only some nodes at a time, so one probe says too little.
+/// Records when each cluster was *shown*, that is, seen by a probe of a configured address. One
+/// probe says too little: a load balancer, or a name server that rotates its records, shows only
+/// some nodes at a time.
 struct ClusterSightings {
   /// A cluster that is not shown for this long is forgotten.
   private static let gapMax = Duration.seconds(10)
 
-  /// The clusters other than the one in use.
+  /// When each cluster but the current one was first and last shown.
   private var others: [String: (first: MonotonicTime, last: MonotonicTime)] = [:]
   private var ownLastShown = MonotonicTime.zero
 
-  /// Another cluster has been shown since the one in use last was.
+  /// Whether another cluster was shown more recently than the current cluster.
   var hasOnlyOthers: Bool { others.values.contains { $0.last > ownLastShown } }
 
   mutating func record(_ shown: Set<String>, own: String?, now: MonotonicTime) {
@@ -27,8 +28,8 @@ struct ClusterSightings {
     }
   }
 
-  /// For how long this cluster has been shown, and the one in use has not; nil if it has not been
-  /// shown since.
+  /// How long cluster `id` has been shown while the current cluster has not. Nil if the current
+  /// cluster was shown more recently, or `id` is unknown.
   func timeShownInstead(_ id: String) -> Duration? {
     guard let times = others[id], times.last >= ownLastShown else { return nil }
     return times.last - max(times.first, ownLastShown)

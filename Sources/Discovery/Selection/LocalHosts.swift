@@ -3,11 +3,10 @@ package import Sys
 
 /// This machine's names and addresses at one moment.
 package struct LocalHosts: Equatable, Sendable {
-  /// How often they are read again, since addresses change.
+  /// How often the names and addresses are read again, since addresses change.
   static let interval: Duration = .seconds(60)
 
-  /// The host name in lower case, in full and its first label alone, and the addresses of all
-  /// interfaces as text.
+  /// The full and the short host name in lower case, and the addresses of all interfaces as text.
   package let names: Set<String>
   /// Why the addresses are missing; nil if they are complete.
   package let failure: SystemError?
@@ -35,7 +34,7 @@ package struct LocalHosts: Equatable, Sendable {
   }
 }
 
-/// False if there are none.
+/// Whether all `hosts` are loopback addresses; false for an empty list.
 func areLoopback(_ hosts: [String]) -> Bool {
   !hosts.isEmpty && hosts.allSatisfy { SocketAddress(numeric: $0, port: 0)?.isLoopback == true }
 }

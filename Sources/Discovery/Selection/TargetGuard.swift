@@ -3,7 +3,7 @@ package import Sys
 
 /// Decides which targets clients may be sent to.
 package struct TargetGuard: Sendable {
-  /// Follows an address in a rejection.
+  /// The end of a rejection's text, after the address.
   private static let notAllowed = "is outside --allow-target"
 
   /// The hosts that `--allow-target` permits; nil: all.
@@ -11,8 +11,8 @@ package struct TargetGuard: Sendable {
   /// This redirector's own listeners, with their ports. An unspecified address stands for all local
   /// ones.
   package var listeners: [SocketAddress]
-  /// This machine's names in lower case, and its addresses as text. They are the hosts of an
-  /// unspecified listener.
+  /// This machine's names in lower case, and its addresses as text. A listener on `0.0.0.0` or `::`
+  /// is assumed to be reachable at each of them.
   package var localHosts: Set<String>
   /// The addresses of names that have been looked up.
   var found: [String: [SocketAddress]] = [:]
@@ -27,7 +27,7 @@ package struct TargetGuard: Sendable {
 
   /// Why clients must not be sent to `target`; nil if they may.
   ///
-  /// - Parameter url: where the node is probed, which a template makes differ from the target.
+  /// - Parameter url: where the node is probed. With a template, that differs from `target`.
   package func rejection(of target: RedirectTarget, probedAt url: RedirectTarget? = nil) -> String?
   {
     exclusion(of: target, probedAt: url)?.text
@@ -43,7 +43,7 @@ package struct TargetGuard: Sendable {
 
   /// Why the passthrough port must not connect to `address`; nil if it may.
   ///
-  /// - Parameter name: the host that it was resolved from, which `--allow-target` may permit instead.
+  /// - Parameter name: the name that resolved to `address`. `--allow-target` may permit either.
   func rejection(ofDialing address: SocketAddress, named name: String?) -> String? {
     // The kernel treats the unspecified address as this host.
     let isOurs = listeners.contains {
@@ -77,7 +77,7 @@ package struct TargetGuard: Sendable {
     return Set(own.map(\.host)).sorted() + resolved
   }
 
-  /// The member, excluded if it is forbidden.
+  /// Returns the member, and excludes it if clients must not be sent there.
   func applied(to member: Member) -> Member {
     guard member.role != .seed,
       let rejection = exclusion(of: member.target, probedAt: member.knownEndpoint?.peer)
@@ -98,7 +98,8 @@ package struct TargetGuard: Sendable {
       if let address = SocketAddress(numeric: target.host, port: target.port) {
         return isAddress(address, of: listener)
       }
-      // A machine's own name often resolves to a loopback address, but only on that machine.
+      // Ignore loopback results unless the listener is on loopback. A machine's own name often
+      // resolves to a loopback address, but only on that machine.
       let known = (found[target.host] ?? []).filter { listener.isLoopback || !$0.isLoopback }
       if !known.isEmpty {
         return known.contains { found in
@@ -127,7 +128,7 @@ package struct TargetPattern: Hashable, Sendable {
     case block(AddressBlock)
     /// In lower case.
     case glob([UInt8])
-    /// Such as `10.0.*.*`, which must not match the name `10.0.example.com`.
+    /// A pattern that matches only IP addresses: `10.0.*.*` must not match `10.0.example.com`.
     case addresses([UInt8])
   }
 
@@ -175,8 +176,8 @@ package struct TargetPattern: Hashable, Sendable {
   }
 }
 
-/// Takes time proportional to the product of both lengths at most, so that no pattern can block the
-/// program.
+/// Matches `text` against a pattern with `*` and `?`. The time is at most proportional to the
+/// product of both lengths, so no pattern can block the program.
 private func glob(_ pattern: [UInt8], matches text: [UInt8]) -> Bool {
   var p = 0
   var t = 0

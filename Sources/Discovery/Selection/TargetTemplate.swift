@@ -12,8 +12,8 @@ package struct TargetTemplate: Hashable, Sendable {
   private let host: [Part]
   private let port: [Part]
 
-  /// Consul's node name, the node's address, the service's address (or else the node's), the
-  /// service's port, and the datacenter.
+  /// In order, these stand for Consul's node name, the node's address, the service's address (or
+  /// else the node's), the service's port, and the datacenter.
   package static let placeholders = ["node", "ip", "address", "port", "dc"]
 
   /// Reads `scheme://host[:port]`. Without a port the service's port is used.
