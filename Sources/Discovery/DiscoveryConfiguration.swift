@@ -115,7 +115,8 @@ package struct DiscoveryConfiguration: Sendable {
     return warnings
   }
 
-  /// Whether any probe uses TLS. True with Consul, where only https nodes are probed.
+  /// Whether any URL of `--vault-addr` or `--vault-seed` is https. True with Consul, where only
+  /// https nodes are probed.
   var probesUseTLS: Bool { urls?.addresses.contains { $0.target.scheme == .https } ?? true }
 
   /// Nil if probes are off.

@@ -24,7 +24,7 @@ protocol MemberSource {
   func hosts(_ dns: DNSCache) -> [String]
   /// The names among `hosts` that come from the options.
   func configuredHosts(_ dns: DNSCache) -> [String]
-  /// Whether the source has tried each of its servers or names once.
+  /// Whether the source has found its members, or has tried each of its servers or names once.
   func isComplete(_ dns: DNSCache) -> Bool
   /// The members as they are known now. Nil for a registry, whose lists come from `handle`.
   func list(_ dns: DNSCache) -> MemberList?
@@ -106,7 +106,7 @@ struct MemberList: Equatable, Sendable {
   var completeness = Completeness.complete
   /// A registry's own view, for display. It includes nodes without a usable target.
   var entries: [Entry] = []
-  /// A problem for the operator to fix, although there is a list.
+  /// A problem to report although there is a list, such as that the list is partial.
   var warning: String?
   /// Why the list may lack the active node. It is shown only while there is no target.
   var hint: String?
