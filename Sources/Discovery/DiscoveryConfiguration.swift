@@ -52,7 +52,7 @@ package struct DiscoveryConfiguration: Sendable {
     }
   }
 
-  /// Nil with Consul.
+  /// The settings of `--vault-addr` or `--vault-seed`; nil with Consul.
   var urls: NodeURLs? {
     switch source {
     case .consul: nil

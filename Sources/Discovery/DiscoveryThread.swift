@@ -135,7 +135,8 @@ package final class DiscoveryThread: @unchecked Sendable {
       machine.record(clients: countClients(), now: time.now())
       machine.isTargetPaused = cell.isPaused
       driver.send(machine)
-      // Beat only after `send`, which withdraws a target that expired while the thread hung.
+      // Send the heartbeat only after `driver.send`, which withdraws a target that expired while
+      // the thread hung.
       heartbeat.beat()
       var deadline = min(nextHostsUpdate, time.now().monotonic + Self.waitMax)
       if isReloading.load(ordering: .acquiring) { deadline = min(deadline, nextReload) }

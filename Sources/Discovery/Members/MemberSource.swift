@@ -7,9 +7,9 @@ protocol MemberSource {
   /// confirm the target, its list expires, and a missing member has been deregistered. With any
   /// other source, only probes tell whether discovery works.
   var isRegistry: Bool { get }
-  /// Whether it finds members by querying the nodes for their leader.
+  /// Whether the source finds members by querying the nodes for their leader.
   var followsLeaders: Bool { get }
-  /// The leaders that it has learned, for the saved state.
+  /// The leaders that the source has learned, for the state file.
   var leaders: [RedirectTarget] { get }
   /// When to call `request` again if no result comes before.
   var nextAt: MonotonicTime? { get }
@@ -37,7 +37,7 @@ protocol MemberSource {
   mutating func request(now: MonotonicTime) -> OutboundRequest?
   mutating func handle(_ result: OutboundResult, now: MonotonicTime) -> SourceUpdate?
   mutating func handle(token: Result<String, DiscoveryError>, now: MonotonicTime)
-  /// Starts over. Its open request has been cancelled.
+  /// Starts over. The caller has cancelled the source's open request.
   mutating func reload(now: MonotonicTime)
 
   /// Learns from a probe. Both `observe` methods return whether `list` may have changed.
@@ -125,7 +125,7 @@ struct MemberList: Equatable, Sendable {
 
   struct Entry: Equatable, Sendable {
     let name: String
-    /// Nil if there is no usable address. Several entries may share one.
+    /// The entry's redirect URL; nil without a usable address. Several entries may share a URL.
     let target: RedirectTarget?
     let role: NodeState
     /// A summary of its health checks.
@@ -133,9 +133,10 @@ struct MemberList: Equatable, Sendable {
     let link: Link
     /// A tag of `--require-tag` that the entry lacks, and would not gain as the leader.
     let missingTag: String?
-    /// The ID of the check that marks the active node, if it lacks that check.
+    /// The ID of the check that marks the active node, if this entry lacks that check.
     let missingCheck: String?
-    /// It lacks Vault's own check, although another entry has that check.
+    /// This entry lacks the check that Vault registers itself, although another entry has that
+    /// check.
     let lacksVaultsOwnCheck: Bool
   }
 

@@ -16,7 +16,7 @@ struct SourceHealth {
 
   /// The source sends no requests of its own, so only the nodes' responses show that it works.
   let isMeasuredByProbes: Bool
-  /// Zero: what is known never expires.
+  /// `--stale-limit`. Zero means that what is known never expires.
   let staleLimit: Duration
   private(set) var state = DiscoveryStatus.State.starting
   private(set) var lastSuccess: Moment?
@@ -38,8 +38,8 @@ struct SourceHealth {
     staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
-  /// `staleAt`, if there is a target or the source is failing and has not expired yet; otherwise
-  /// nil.
+  /// When to call `expire`. Nil if nothing can expire: there is no limit or confirmation, or there
+  /// is no target and the source works or has expired already.
   func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
   /// A registry has responded with `list`.
@@ -68,7 +68,8 @@ struct SourceHealth {
   mutating func record(probe state: HealthState, hasTarget: Bool, now: Moment) {
     guard isMeasuredByProbes, state.isReported else { return }
     succeed(at: now)
-    // Any node's response confirms the lack of a target. A target is confirmed only by its own.
+    // Any node's response confirms the lack of a target. A target is confirmed only by its own
+    // response.
     if !hasTarget { confirm(at: now) }
   }
 

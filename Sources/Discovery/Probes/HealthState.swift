@@ -110,7 +110,7 @@ enum HealthState: Equatable, Sendable {
     }
   }
 
-  /// The name, with the details of an error.
+  /// The state's name, with the details of an error.
   var text: String {
     switch self {
     case .unexpected(let status, let cause): "status \(status): \(cause)"
@@ -128,7 +128,7 @@ enum HealthState: Equatable, Sendable {
 /// The result of one probe.
 struct HealthReport: Equatable, Sendable {
   let state: HealthState
-  /// Nil unless the node is serving and reports one.
+  /// The node's `cluster_id`; nil unless the node is serving and reports an ID.
   private(set) var clusterID: String?
   /// How long a rate-limited node wants to be left alone.
   private(set) var retryAfter: Duration?

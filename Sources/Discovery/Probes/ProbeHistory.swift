@@ -3,16 +3,17 @@ import Sys
 
 /// A snapshot of one node's probe times and pending requests, for `decide`.
 struct ProbeHistory: Equatable {
-  /// The longest wait for all samples of a slow load balancer.
+  /// The longest wait for a full series of probes (`ProbedNode.samples`) through a slow load
+  /// balancer.
   private static let samplingTime = Duration.seconds(2)
 
   /// When the last probes ended, the newest last.
   let endTimes: [MonotonicTime]
   /// The send time of the latest probe that Vault responded to.
   let respondedAt: MonotonicTime
-  /// When it last reported itself active.
+  /// When the node last reported itself active.
   let activeAt: MonotonicTime?
-  /// It has no address, and the lookup for one has failed.
+  /// The node has no address, because the lookup of its name has failed.
   let isUnresolvable: Bool
   let hasCluster: Bool
   /// See `ProbedNode.mayBeBalancer`.

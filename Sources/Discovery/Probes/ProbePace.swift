@@ -1,8 +1,8 @@
 import Sys
 
-/// The pause between two probes of the active node. When that node fails, each client that is
-/// redirected before the next probe fails too. So the pause is the mean time between clients in the
-/// last second, within limits. That costs at most one extra probe for each client.
+/// The pause between two probes of the active node. If that node dies, clients are still sent there
+/// until the next probe. So the pause is the mean time between clients in the last second, within
+/// limits. That costs at most one extra probe for each client.
 ///
 /// After a node has rate-limited a probe, the pause stays at its longest until SIGHUP or a restart.
 struct ProbePace {

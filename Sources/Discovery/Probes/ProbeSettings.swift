@@ -36,8 +36,8 @@ package struct ProbeSettings: Sendable {
       ],
       timeout: timeout, connectTimeout: timeout, bodyBytesMax: 64 << 10, security: security,
       connectionAgeMax: connectionAgeMax,
-      // Keep a sample's connection open, so that the leader query reaches the same node behind a
-      // load balancer.
+      // A health probe with an age limit of zero samples a possible load balancer. Keep its
+      // connection open, so that the following leader query reaches the same node.
       followedStatuses: isHealth && connectionAgeMax == .zero ? HealthState.servingStatuses : [],
       watchesConnection: isHealth)
   }

@@ -17,7 +17,7 @@ struct ResponseTimer {
     case timedOut
     /// The timeout passed `lateDelay` ago. The wait of clients is now counted.
     case late
-    /// The search for another active node begins, and such a node would replace this one.
+    /// All nodes are now probed quickly, and any other active node replaces this one.
     case overdue
   }
 
@@ -35,7 +35,7 @@ struct ResponseTimer {
   /// The stage is reset only when a probe ends, and not when a reload replaces the open probe.
   private(set) var stage = Stage.onTime
 
-  /// A response can be expected at any moment.
+  /// Whether a probe is open and not yet late.
   var isWaiting: Bool { open != nil && stage < .late }
 
   /// When the next stage begins.

@@ -4,7 +4,7 @@ import Sys
 /// The addresses at which the passthrough port connects to one member.
 enum Routing: Equatable {
   case found([SocketAddress])
-  /// Its name is being resolved.
+  /// The member's name is being resolved.
   case pending
   case impossible(String)
 

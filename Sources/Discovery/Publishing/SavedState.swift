@@ -28,11 +28,11 @@ package struct SavedState: Codable, Equatable, Sendable {
   struct Target: Codable, Equatable, Sendable {
     let url: String
     let name: String
-    /// Its IP address in a registry.
+    /// The node's IP address in Consul.
     let address: String?
-    /// When it was last confirmed, in Unix time.
+    /// When the target was last confirmed, in Unix time.
     var confirmed: Int64
-    /// It has passed a probe. The key is optional in version 1.
+    /// Whether the target has passed a probe. The key is optional in version 1.
     let verified: Bool?
   }
 
@@ -78,7 +78,7 @@ package struct SavedState: Codable, Equatable, Sendable {
     return copy != other
   }
 
-  /// Whether it has a target that `present` does not have.
+  /// Whether this state has a target that `present` does not have.
   package func hasFormerTarget(comparedTo present: SavedState) -> Bool {
     target != nil && target?.url != present.target?.url
   }
@@ -143,7 +143,8 @@ extension SavedState {
 
     var member = Member(ActiveNode(target: url, name: sanitized(target.name)))
     member.registeredAddress = target.address.flatMap { SocketAddress(numeric: $0, port: url.port) }
-    // For a file without `verified`: a saved cluster shows that probes were on.
+    // Older files lack `verified`. A saved cluster then shows that probes were on, since only
+    // probes reveal the cluster.
     let wasProbed = cluster != nil
     return RestoredTarget(
       member: member,

@@ -8,8 +8,8 @@ enum Aliases {
   static func merge(_ nodes: [Node], target: RedirectTarget?) -> [Node] {
     var merged: [Node] = []
     for node in nodes {
-      // Skip the search for nodes that are not probed, which have no addresses. A registry may list
-      // a thousand.
+      // A node that is not probed has no addresses, so do not look for its alias. Consul may list a
+      // thousand such nodes.
       guard !node.addresses.isEmpty, let index = merged.firstIndex(where: { isSame($0, node) })
       else {
         merged.append(node)
@@ -54,10 +54,11 @@ enum Aliases {
 
   /// Whether Consul marks `node` as active and `alias` as critical, so that `node` wins. After a
   /// change of `api_addr`, the old registration can stay in Consul, and pass probes although
-  /// clients can no longer resolve its name. The price is one more change of target when a service
-  /// definition's check is briefly critical.
+  /// clients can no longer resolve its name. This rule costs one extra change of target if a
+  /// service definition's check is only briefly critical.
   ///
-  /// A healthy alias is not superseded, or the target would move back after each overdue probe.
+  /// The rule does not apply to a healthy alias. Otherwise the target would switch back to the
+  /// other name after each overdue probe.
   private static func supersedes(_ node: Node, _ alias: Node) -> Bool {
     guard case .unhealthy = alias.claim else { return false }
     return node.claim == .active

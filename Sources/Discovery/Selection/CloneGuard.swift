@@ -5,16 +5,16 @@ import Sys
 /// `cluster_id` and may have as many votes. A clone is recognized because it appears beside a
 /// working cluster, with a leader that none of our nodes names.
 ///
-/// Nothing here goes in the state file, where a mark (rule 2) would outlast its cause.
+/// Nothing here is saved in the state file, since a saved mark (rule 2) would outlast its cause.
 ///
 /// These rules apply with probes, but not with seeds:
 ///
 /// 1. A node is *familiar* once it was the target, or has responded during the start or while there
 ///    was no target. No unfamiliar node replaces the target while `Selection.isTargetUnchallenged`.
 /// 2. While the target is active and a standby votes for it, another leader and its voters count as
-///    a clone if none of them is familiar. They must also have no more votes than the target,
-///    unless their leader is marked. They get no clients and no vote. After `markTime` they are
-///    *marked*, and then count as a clone without these conditions.
+///    a clone if none of them is familiar. That leader must also have no more votes than the
+///    target, unless it is marked. A clone's nodes get no clients and no vote. After `markTime`
+///    they are *marked*, and then count as a clone without these conditions.
 /// 3. All marks end when our cluster is gone; see `forgetWhatIsGone`. A node's own mark ends when
 ///    the node leaves the list, becomes a familiar leader's standby, or leads a majority of the
 ///    unmarked nodes plus itself.
@@ -28,18 +28,18 @@ import Sys
 /// - A clone can get clients if it has more votes, or if our cluster is stopped or has only one
 ///   node. Putting the clone in Consul's maintenance mode does not take those clients away.
 /// - A clone that has become familiar, even while sealed, can cause 503 until one cluster stops.
-/// - A Consul that was restored from a snapshot lists the original cluster's nodes for a minute.
+/// - A clone's Consul, if restored from a snapshot, still lists the original nodes for a minute.
 /// - With `redact_addresses`, a clone can get clients during our election. A deposed leader that
 ///   stays active also keeps its clients if its successor is unfamiliar.
 struct CloneGuard {
   private static let markTime = LeaderVote.disownTime
   private static let familiarMax = 128
 
-  /// The familiar nodes (rule 1), each with the time at which it last qualified.
+  /// The nodes that are taken to be ours (rule 1), each with the time at which it last qualified.
   private var familiar: [RedirectTarget: MonotonicTime] = [:]
   /// True until the member source has given a list, and every probed node has a result.
   private var isStarting = true
-  /// The nodes that the last complete count found to be a clone's, and since when.
+  /// The nodes that the last full count of votes assigned to a clone, and since when.
   private var suspectedSince: [RedirectTarget: MonotonicTime] = [:]
   private(set) var marked: Set<RedirectTarget> = []
 
@@ -53,7 +53,7 @@ struct CloneGuard {
 
   // MARK: Familiar nodes
 
-  /// Updates the familiar nodes. `nodes` must not include disowned nodes.
+  /// Updates `familiar` by rule 1. `nodes` must not include those that `LeaderVote` has disowned.
   mutating func learn(_ nodes: [Node], target: RedirectTarget?, hasList: Bool, now: MonotonicTime) {
     if let target { familiar[target] = now }
     if target == nil || isStarting {
@@ -85,9 +85,9 @@ struct CloneGuard {
     marked.subtract(joined.flatMap(\.allTargets))
   }
 
-  /// Forgets the clone's nodes that have left the list, or all of them once our cluster is gone.
-  /// Our cluster is there while the list has a familiar node that responds or is not yet down, or a
-  /// standby that is neither a clone's nor excluded.
+  /// Forgets a clone's node once it has left the member list, and all such nodes once our cluster
+  /// is gone. Our cluster still exists while a listed familiar node responds or is not yet down, or
+  /// while a listed standby is neither a clone's nor excluded.
   private mutating func forgetWhatIsGone(among nodes: [Node]) {
     if marked.isEmpty, suspectedSince.isEmpty { return }
     let listed = nodes.filter(\.isListed)
@@ -114,7 +114,7 @@ struct CloneGuard {
     }
   }
 
-  /// Whether a marked node has become a standby of our cluster, or its leader.
+  /// Whether a node that is marked as a clone's has become a standby or the leader of our cluster.
   private func hasJoined(_ node: Node, active: [Node], voters: [Node]) -> Bool {
     if node.isStandby { return active.contains { isFamiliar($0) && node.names($0) } }
     guard node.health == .active else { return false }

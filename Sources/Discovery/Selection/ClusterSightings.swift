@@ -7,7 +7,7 @@ struct ClusterSightings {
   /// A cluster that is not shown for this long is forgotten.
   private static let gapMax = Duration.seconds(10)
 
-  /// When each cluster but the current one was first and last shown.
+  /// For each cluster other than the current one: when a probe first and last saw it.
   private var others: [String: (first: MonotonicTime, last: MonotonicTime)] = [:]
   private var ownLastShown = MonotonicTime.zero
 

@@ -126,7 +126,7 @@ package struct TargetGuard: Sendable {
 package struct TargetPattern: Hashable, Sendable {
   private enum Form: Hashable, Sendable {
     case block(AddressBlock)
-    /// In lower case.
+    /// A host name pattern, in lower case.
     case glob([UInt8])
     /// A pattern that matches only IP addresses: `10.0.*.*` must not match `10.0.example.com`.
     case addresses([UInt8])

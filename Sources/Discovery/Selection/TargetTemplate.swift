@@ -115,7 +115,7 @@ package struct TargetTemplate: Hashable, Sendable {
     }
   }
 
-  /// Nil if the result is not a usable target.
+  /// The target for an instance in Consul; nil if the result is not a usable target.
   func target(of entry: ServiceEntry) -> RedirectTarget? {
     target(
       node: entry.nodeName, ip: entry.nodeAddress,
