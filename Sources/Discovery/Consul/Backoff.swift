@@ -1,10 +1,11 @@
-/// The waits between failed attempts. The first retry is immediate, since most failures are
-/// kept-alive connections that have ended. The next waits for a random time of up to 250 ms; this
-/// limit doubles with each failure, up to 15 s. It never gives up.
+/// The waits between failed queries to Consul. The first retry is immediate, since most failures
+/// only mean that a kept-alive connection has closed. The second retry waits for a random time of
+/// up to 250 ms. This limit doubles with each failure, up to 15 s. The retries never end.
 struct Backoff {
   private static let base = Duration.milliseconds(250)
   static let limit = Duration.seconds(15)
-  /// For an agent that refuses connections: it is restarting, and a retry costs it nothing.
+  /// The limit for an agent that refuses connections. Such an agent is probably restarting, and a
+  /// retry costs it nothing.
   static let refusedLimit = Duration.seconds(2)
 
   private var failures = 0

@@ -2,15 +2,16 @@
 struct ConsulFreshness: Equatable, Sendable {
   /// If a response is older than this, the leader is queried instead.
   static let lastContactMax = Duration.seconds(10)
-  /// For a value that cannot be read or is out of range: it counts as too old.
+  /// Stands in for an `X-Consul-LastContact` that is malformed or out of range, so that the
+  /// response counts as too old.
   private static let unreadable = Duration.milliseconds(Int64(1) << 40)
 
   /// Whether the server knows a leader; nil if the response does not say.
   let knowsLeader: Bool?
   /// How long ago the server last heard from its leader; nil if the response does not say.
   let lastContact: Duration?
-  /// The response comes from the agent's own subscription (streaming). Such an agent does not know
-  /// the leader, so its statements about it are ignored.
+  /// Whether the response comes from Consul's streaming backend. A streaming agent does not know
+  /// Consul's leader, so its headers about the leader are ignored.
   let isStreamed: Bool
 
   init(_ response: OutboundResponse) {
@@ -49,8 +50,8 @@ struct BlockingQuery {
   /// The index of the last response. `reset` keeps it.
   private var last: UInt64?
 
-  /// Whether this `X-Consul-Index` is lower than the one before: a snapshot was restored, the
-  /// catalog was replaced, or another server responds.
+  /// Whether the index has gone back: `field`, an `X-Consul-Index`, is lower than the last one.
+  /// That happens if a snapshot was restored, the catalog was replaced, or another server responds.
   func isAfter(_ field: String?) -> Bool {
     guard let last, let next = field.flatMap({ UInt64($0) }) else { return false }
     return next < last
@@ -71,7 +72,8 @@ struct BlockingQuery {
       // The index went back, so the next query starts without one.
       self.index = nil
     } else {
-      // Consul does not block on 0: the watch would query it without a pause.
+      // Send at least 1. Consul does not block on index 0, so the queries would repeat without a
+      // pause.
       index = max(1, next)
     }
     return true

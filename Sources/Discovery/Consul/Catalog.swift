@@ -2,15 +2,15 @@ import Redirect
 import Sys
 
 extension MemberList {
-  /// The members in one response of Consul's: by their `Liveness`, then those registered as active,
-  /// then by the newest registration, and then by name, so that all redirectors agree.
+  /// Builds the list from one response of Consul. So that all redirectors agree, the members are
+  /// sorted by `Liveness`, then active ones first, then newest registration first, then by name.
   ///
   /// Two passing `active` entries are no error: they are normal after a failover
   /// (hashicorp/vault#18061).
   ///
-  /// The catalog is not checked against `/v1/agent/members`. That would end the 50 s in which a
-  /// restored Consul lists the original nodes. But an agent sees only its own network segment, so a
-  /// healthy site could lose every node. This is untested with segments.
+  /// The catalog is not checked against `/v1/agent/members`, although for 50 s a restored Consul
+  /// still lists the original cluster's nodes. An agent sees only its own network segment, so that
+  /// check could drop every node of a healthy site. This is untested with segments.
   init(_ response: [ServiceEntry], rules: SelectionRules) {
     let rules = rules.resolvingAuto(for: response)
     let instances = Duplicates.removed(from: response, rules: rules)
@@ -45,7 +45,7 @@ extension MemberList {
       member.registeredAddress = instances[index].ipAddress
       ranked.append((member, instances[index].liveness))
     }
-    // The sort is stable.
+    // The sort is stable, so members of equal liveness keep the order of `precedes`.
     members = ranked.sorted { $0.liveness < $1.liveness }.map(\.member)
     let vaultRegistersItself = instances.contains(where: \.hasVaultsOwnCheck)
     entries = instances.enumerated().map { index, instance in
@@ -59,13 +59,15 @@ extension MemberList {
   }
 }
 
-/// What an instance's checks say about it, the most promising first. Only the first members are
-/// probed, and dead registrations must not displace a leader whose tag or check lags.
+/// How likely an instance is to be running, judging by its checks; the best case is first. Only the
+/// first members of a list are probed, so dead registrations must sort after a leader whose tag or
+/// check is not yet up to date.
 private enum Liveness: Comparable {
   case passing
   /// It has no check, or only warnings.
   case unknown
-  /// As with a live agent, and a node that has only just been unsealed.
+  /// Some checks pass and others are critical, as when the agent runs and Vault has only just been
+  /// unsealed.
   case partlyCritical
   case critical
 }
@@ -102,7 +104,8 @@ extension ServiceEntry {
 
 // How the rules classify one instance.
 extension SelectionRules {
-  /// Resolves `auto` to the tag or the check, once for all instances of a response.
+  /// These rules with the mode `auto` replaced by `tag` or `check`, for all instances of a
+  /// response. `oldDefaultCheck` is also replaced by `tag` if no instance has that check.
   func resolvingAuto(for entries: [ServiceEntry]) -> SelectionRules {
     var rules = self
     let oldDefault = Self.oldDefaultCheck
@@ -111,8 +114,8 @@ extension SelectionRules {
     }
     guard case .auto(let id) = mode else { return rules }
     let vaultTags = Self.vaultTags.union([activeTag])
-    // Vault's own check passes on standbys, too. If only its tags are missing, deciding by check
-    // could choose a standby.
+    // Use the tag if Vault has registered its tags or its own check. That check passes on standbys
+    // too, so deciding by check could choose a standby.
     let isByTag = entries.contains { entry in
       !vaultTags.isDisjoint(with: entry.tags) || entry.hasVaultsOwnCheck
     }
@@ -142,7 +145,7 @@ extension SelectionRules {
     if let check = entry.checks.first(where: { $0.status == "critical" && $0.isMaintenance }) {
       return .excluded(Rejection(.maintenance, "check \(sanitized(check.id)) is critical"))
     }
-    // Before the tag, because a node that has died keeps it.
+    // Test the checks before the tag, because a node that has died keeps its active tag.
     if let check = entry.checks.first(where: { $0.status == "critical" }) {
       return .unhealthy("check \(sanitized(check.id)) is critical")
     }

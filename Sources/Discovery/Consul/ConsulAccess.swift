@@ -14,7 +14,7 @@ package struct ConsulAccess: Hashable, Sendable {
   package var token = Token.none
   /// `user:password` for Basic authentication.
   package var credentials: String?
-  /// Where the service is; nil: where the agent is.
+  /// The datacenter, namespace and partition of the service. Nil means the agent's own.
   package var datacenter: String?
   package var namespace: String?
   package var partition: String?
@@ -109,7 +109,7 @@ package struct ConsulAccess: Hashable, Sendable {
     return token
   }
 
-  /// Why `readToken` would refuse a file with this content; nil if it would not.
+  /// Why `readToken` would reject a file with this content; nil if the content is usable.
   package static func whyUnusable(tokenFile bytes: [UInt8]) -> String? {
     do {
       let file = try FileContents(bytes: bytes, bytesMax: textFileBytesMax)
@@ -124,8 +124,8 @@ package struct ConsulAccess: Hashable, Sendable {
     return isFieldValue(token) ? nil : mistake(inToken: token)
   }
 
-  /// What is wrong with a token, without quoting it; nil if nothing is. One that can be sent is
-  /// used all the same, because Consul without ACLs accepts any.
+  /// What is wrong with a token, without quoting it; nil if it looks right. A wrong-looking token
+  /// is still sent if it is a valid header value, because Consul without ACLs accepts any token.
   static func mistake(inToken token: String) -> String? {
     if token.utf8.contains(0) { return "the token is UTF-16 without a byte order mark: use UTF-8" }
     if token.hasPrefix("{") { return "the token is JSON: extract it with `jq -r .SecretID`" }
@@ -150,12 +150,12 @@ package struct ConsulAccess: Hashable, Sendable {
 package struct ConsulEndpoint: Hashable, Sendable {
   /// A name, or an address without brackets; `localhost` for a Unix socket.
   package let host: String
-  /// For a Unix socket, the default of its scheme.
+  /// The TCP port. For a Unix socket, it is 80, or 443 with TLS.
   package let port: UInt16
   /// The absolute path of the Unix socket where the agent listens; nil if it listens on a port.
   package private(set) var unixSocket: String?
   package let usesTLS: Bool
-  /// Comes before every path. It is empty, or begins with `/` and does not end with it.
+  /// The prefix of each request's path. It is empty, or begins with `/` and does not end with `/`.
   package let pathPrefix: String
 
   /// The port for an address in `CONSUL_HTTP_ADDR` with neither a port nor a scheme.
@@ -166,8 +166,9 @@ package struct ConsulEndpoint: Hashable, Sendable {
   ///
   /// - Parameters:
   ///   - forcesTLS: `CONSUL_HTTP_SSL` forces TLS, which then also applies to `http://`.
-  ///   - option: the name that errors show. `CONSUL_HOST_PORT` needs a port or a scheme: any other
-  ///     word, such as the `true` of `--https true`, would be a host.
+  ///   - option: the name that errors show. With `CONSUL_HOST_PORT`, the positional argument, the
+  ///     address needs a port or a scheme. Otherwise a stray word, such as the `true` of
+  ///     `--https true`, would be taken for a host.
   /// - Throws: `.invalid`, naming `option`.
   package init(_ text: String, forcesTLS: Bool, option: String) throws(DiscoveryError) {
     func invalid(_ reason: String) -> DiscoveryError { .invalid(option: option, reason: reason) }
@@ -209,8 +210,8 @@ package struct ConsulEndpoint: Hashable, Sendable {
     pathPrefix = String(url.path)
   }
 
-  /// Names a path that was probably copied from an API call or a browser; nil for any other. It is
-  /// used all the same, because a proxy may serve Consul there.
+  /// A warning if the address's path was probably copied from an API call or a browser; otherwise
+  /// nil. The path is still used, because a proxy may serve Consul there.
   var pathMistake: String? {
     let segments = pathPrefix.split(separator: "/")
     return (["v1", "ui"] as [Substring]).first { $0 == segments.first || $0 == segments.last }.map {

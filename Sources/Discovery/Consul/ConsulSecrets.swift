@@ -1,12 +1,11 @@
 import FoundationEssentials
 
-/// The texts that must never be shown: the password, and the current and earlier tokens, in plain
-/// and as sent.
+/// The secrets to mask in messages: the password, and the current and earlier tokens. Each is
+/// listed in plain text and in its encoded forms.
 struct ConsulSecrets: Equatable, Sendable {
-  /// The forms of the password. It is the same for as long as the program runs, so they are never
-  /// dropped.
+  /// The plain and encoded forms of the password, which cannot change while the program runs.
   private let password: [String]
-  /// The newest one last.
+  /// The tokens, oldest first.
   private var tokens: [String] = []
 
   init(credentials: String?) {

@@ -1,14 +1,24 @@
 import Redirect
 import Sys
 
-/// The members are the instances of a service in Consul.
+/// The member source for Consul, which `Inventory` calls. This folder queries Consul for Vault's
+/// service (`ConsulWatch`), and turns each response into a `MemberList` (Catalog.swift).
+///
+/// - An *instance* is one registration of the service. The *catalog* holds all registrations.
+/// - An *agent* is a Consul process at a configured address. If the first agent fails, the others
+///   are *fallbacks*.
+/// - A *blocking query* sends the last response's *index*. Consul then responds at the next change,
+///   or when the query's *wait* is over.
+/// - *Vault's own check* is the health check that Vault registers. It passes on any unsealed node.
 struct ConsulSource: MemberSource {
   private let settings: ConsulSettings
   private let context: SourceContext
   private var watch: ConsulWatch
-  /// How many agents may still fail before all have been tried; 0 after a list.
+  /// How many more queries must fail before every agent counts as tried; 0 once Consul has returned
+  /// a list.
   private var untried: Int
-  /// The token's file is due because the operator has asked for that.
+  /// Whether the token file is being read because of a reload. Only then is a read error logged
+  /// here.
   private var isReloading = false
 
   init(_ settings: ConsulSettings, _ context: SourceContext) {
@@ -71,8 +81,8 @@ struct ConsulSource: MemberSource {
       metadata: ["reason": "\(error)"])
   }
 
-  /// The causes of an empty list. Consul's response cannot rule ACLs out: the default policy in its
-  /// header is the local agent's setting, and the servers may still deny.
+  /// The possible causes of an empty list. ACLs are always among them: the default policy in the
+  /// response's header is only the agent's setting, and the servers may still deny access.
   private var emptyHint: String {
     let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
     var causes = [
@@ -92,7 +102,7 @@ struct ConsulSource: MemberSource {
 /// A service in Consul, watched with blocking queries.
 package struct ConsulSettings: Sendable {
   package var access: ConsulAccess
-  /// 1 to 253 bytes.
+  /// The service's name, of 1 to 253 bytes.
   package var service: String
   package var rules: SelectionRules
   /// The pause between two queries if Consul gives no index to block on.
@@ -101,7 +111,8 @@ package struct ConsulSettings: Sendable {
   package var wait: Duration
   /// `--verify-target`; nil if Consul's catalog is trusted without a probe.
   package var verification: ProbeSettings?
-  /// The longest back-off, and the longest wait for a leader that Consul does not have.
+  /// Caps the back-off, and the timeout of a query to Consul's leader. Such a query hangs while
+  /// Consul has no leader.
   var retryTimeMax = Backoff.limit
 
   /// - Throws: `.invalid`, naming `--service` if its length is wrong, or `--verify-target` if
@@ -132,14 +143,14 @@ package struct ConsulSettings: Sendable {
     }
   }
 
-  /// A copy whose waits are short enough for a working Consul to confirm the target within the
-  /// stale limit.
+  /// These settings with shorter waits, so that a working Consul confirms the target before
+  /// `--stale-limit` is over.
   func bounded(by staleLimit: Duration) -> ConsulSettings {
     guard staleLimit > .zero else { return self }
     var copy = self
     copy.wait = min(wait, staleLimit / 2)
     copy.pollInterval = min(pollInterval, staleLimit / 2)
-    // A blocking query, a back-off and a query to the leader can follow each other.
+    // A blocking query, a back-off and a query to Consul's leader must together fit in the limit.
     copy.retryTimeMax = min(retryTimeMax, staleLimit / 5)
     return copy
   }

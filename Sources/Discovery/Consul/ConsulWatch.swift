@@ -10,7 +10,7 @@ struct ConsulWatch {
     case instances([ServiceEntry], MemberList.Completeness, warning: String?)
     /// An error, or no response: nothing new is known.
     case failure(String)
-    /// The response was too old, and the query is being repeated.
+    /// The query is being repeated: the response was too old, or a retry of the first agent failed.
     case repeating
   }
 
@@ -23,7 +23,8 @@ struct ConsulWatch {
   /// timeout.
   static let failbackInterval = Duration.seconds(60)
   static let failbackTimeout = Duration.seconds(2)
-  /// Vault's default. With TLS, or as a standby, Vault sends no error that would identify it.
+  /// Vault's default port. A failure on this port suggests that the address is Vault's, because
+  /// with TLS, or as a standby, Vault sends no error that identifies it.
   private static let vaultPort: UInt16 = 8200
 
   private let source: ConsulSettings
@@ -34,19 +35,20 @@ struct ConsulWatch {
   private var bucket: TokenBucket
   private var endpoint = 0
   private var token: String?
-  /// Why the token file could not be read the last time; nil if it was read, or if there is none.
+  /// Why the last read of the token file failed; nil if it succeeded, or if there is no such file.
   private(set) var tokenError: String?
   /// The token's file, if the caller has to read it before the next query.
   private(set) var tokenFileDue: String?
   private var secrets: ConsulSecrets
-  /// The response that was too old, while the leader is queried instead; else nil.
+  /// A response that was too old, kept in case the query to Consul's leader fails. Nil unless the
+  /// leader is being queried.
   private var staleResponse: (entries: [ServiceEntry], reason: String)?
   private var queriesLeader: Bool { staleResponse != nil }
   /// The agent to fall back to if the retry of the first one fails.
   private var fallbackAgent: Int?
   private var nextFailback = MonotonicTime.zero
-  /// When a streaming agent next gets a query without an index, once in each wait: only the response
-  /// to that says how old the data is.
+  /// When to send the next query without an index. A streaming agent gets one in each wait, because
+  /// its streamed responses do not say how old the data is.
   private var nextNonBlocking = MonotonicTime.zero
   /// Until this time Consul may still be rebuilding its catalog, so a missing node may still
   /// exist.
@@ -54,20 +56,21 @@ struct ConsulWatch {
   /// When each agent's Retry-After ends (RFC 9110 §10.2.3).
   private var retryAfterEnds: [Int: MonotonicTime] = [:]
 
-  /// A query is open: the next step is `handle`.
+  /// Whether a query has been sent, and its result has not yet been passed to `handle`.
   private(set) var isOpen = false
   /// When the next query is due, unless one is open.
   private(set) var nextAt = MonotonicTime.zero
   private(set) var index: UInt64?
   /// The faults that the last query has shown.
   private(set) var faults: Set<DiscoveryFault> = []
-  /// How current the server's data was, by the last response that was not streamed.
+  /// How current Consul's data was, according to the last response that was not streamed.
   private(set) var freshness: ConsulFreshness?
 
   init(_ source: ConsulSettings, userAgent: String) {
     self.source = source
     self.userAgent = userAgent
-    // A streaming agent gets two queries in each wait. They may use half of the rate.
+    // Limits the query rate. It allows at least four queries per wait: twice what a streaming agent
+    // gets.
     bucket = TokenBucket(capacity: 16, refill: min(.seconds(1), source.wait / 4))
     secrets = ConsulSecrets(credentials: source.access.credentials)
     if case .text(let text) = source.access.token { token = text }
@@ -230,9 +233,10 @@ struct ConsulWatch {
       let warning = "consul hides nodes from this token; it needs service:read and node:read"
       return .instances(entries, .partial, warning: warning)
     }
-    // Consul does not report filtering without a token, in a streamed response, or before 1.11.
-    // Since 1.9 an agent sends its own default policy, also without ACLs. With `allow`, an empty list
-    // is no reason to refuse a set-up, although the servers may still hide the nodes.
+    // An empty list may mean that ACLs hide the nodes. Consul does not report such filtering
+    // without a token, in a streamed response, or before 1.11. Since 1.9, an agent sends its own
+    // default policy, even without ACLs. With `allow`, no fault is recorded, so that the setup
+    // command does not refuse, although the servers may still hide the nodes.
     let defaultPolicy = response.fields["x-consul-default-acl-policy"]
     if entries.isEmpty, token == nil, defaultPolicy != "allow", now >= rebuiltUntil {
       faults.insert(.consulToken)
@@ -295,7 +299,7 @@ struct ConsulWatch {
     return next.allowedAt
   }
 
-  /// Consul's errors are plain text. This only chooses a message.
+  /// Whether the response has the form of Vault's JSON errors. Consul's errors are plain text.
   private static func looksLikeVault(_ response: OutboundResponse) -> Bool {
     response.body.starts(with: #"{"errors":["#.utf8)
       && response.fields["cache-control"] == "no-store"
@@ -315,7 +319,8 @@ struct ConsulWatch {
     if case .file(let path) = source.access.token { tokenFileDue = path }
   }
 
-  /// A file that cannot be read may be being replaced, so the old token stays in use.
+  /// Applies the result of reading the token file. After an error the old token is kept, because
+  /// someone may be replacing the file.
   mutating func handle(token result: Result<String, DiscoveryError>, now: MonotonicTime) {
     tokenFileDue = nil
     switch result {
@@ -325,14 +330,14 @@ struct ConsulWatch {
       guard new != token else { return }
       token = new
       secrets.add(new)
-      // It is tried at once.
+      // Try the new token at once.
       backoff.succeed()
       nextAt = min(nextAt, now)
     }
   }
 
-  /// Makes the token's file and a query due at once, without back-off. The caller cancels the
-  /// open query, whose timeout goes on running.
+  /// Makes a read of the token file and a query due at once, without back-off. The caller cancels
+  /// the open query, and the next query inherits its deadline (see `ResponseDeadline`).
   mutating func reload(now: MonotonicTime) {
     requestToken()
     backoff.succeed()

@@ -3,29 +3,33 @@ import Redirect
 /// Finds the instances in Consul that are one Vault node, such as Vault's own registration and a
 /// hand-written service definition.
 ///
-/// Instances are grouped by Consul node, port and target, and one of each group is kept. Selection,
-/// the status, the metrics and the diagnosis see only that one. These limits are deliberate:
+/// Instances are grouped by Consul node, port and target, and one instance of each group is kept.
+/// Selection, the status, the metrics and the diagnosis see only the kept instance. These limits
+/// are deliberate:
 ///
 /// - Instances with different targets are not merged. The node then counts twice, which can hide a
 ///   missing node from the alerts.
-/// - Nothing is merged if checks decide and `-C` names none. So without probes, `--select check`
-///   can choose a standby unless `-C` names the definition's check.
+/// - Nothing is merged if checks mark the active node and `--checkid` is not set. Without probes,
+///   `--select check` can then choose a standby. To prevent that, set `--checkid` to the
+///   hand-written definition's check.
 /// - Different nodes that share a target are each listed and counted.
-/// - Tags and checks are not combined. The maintenance of a single service counts only on the kept
-///   instance. Without probes, `--require-tag` with a tag that only the definition has needs `-C`.
+/// - Tags and checks are not combined. So maintenance of a service counts only on the kept
+///   instance. Without probes, requiring a tag that only the hand-written definition has needs
+///   `--checkid`.
 enum Duplicates {
   private struct GroupKey: Hashable {
     let nodeName: String
     let port: Int
-    /// Of a node's two targets, either may be the only one that works.
+    /// Instances with different targets stay apart, because only one of the targets may work.
     let target: RedirectTarget?
   }
 
   /// One instance of each node, in the order of the response.
   ///
-  /// - Parameter rules: with `auto` resolved.
+  /// - Parameter rules: the result of `resolvingAuto`.
   static func removed(from instances: [ServiceEntry], rules: SelectionRules) -> [ServiceEntry] {
-    // Any check decides here, and Vault's own passes on standbys too.
+    // Without a check ID, nothing is merged: any instance whose checks pass counts as active, and
+    // Vault's own check passes on standbys too.
     if rules.mode == .check(id: nil) { return instances }
 
     let groups = Dictionary(grouping: instances.indices) { index in
@@ -35,7 +39,8 @@ enum Duplicates {
     }
     var kept: [Int] = []
     for group in groups.values {
-      // Several Vault nodes can register with one agent, each with its own address.
+      // Different service addresses mean that several Vault nodes share one agent, so keep them
+      // all.
       let addresses = Set(group.map { instances[$0].serviceAddress }).subtracting([""])
       if addresses.count > 1 {
         kept += group
@@ -47,7 +52,8 @@ enum Duplicates {
     return kept.sorted().map { instances[$0] }
   }
 
-  /// The first criterion that differs decides.
+  /// Whether to keep `first` rather than `second`. The first criterion that only one of them meets
+  /// decides. In a tie, the newer registration wins.
   private static func isPreferred(
     _ first: ServiceEntry, to second: ServiceEntry, rules: SelectionRules
   ) -> Bool {

@@ -31,7 +31,8 @@ package struct SelectionRules: Hashable, Sendable {
   static let vaultTags: Set<String> = ["active", "standby", "performance-standby", "initialized"]
   /// The end of the ID of Vault's own check.
   static let vaultCheckSuffix = ":vault-sealed-check"
-  /// Version 0.2.0 had this default for `--checkid`, but went by the tag.
+  /// The default `--checkid` of the Python vault-redirector 0.2.0, which ignored the flag and chose
+  /// by the tag.
   static let oldDefaultCheck = "service:vault"
 }
 
@@ -40,7 +41,7 @@ package enum SelectionMode: Hashable, Sendable {
   case tag
   /// The check with this ID passes; without an ID, all checks of the service pass.
   case check(id: String?)
-  /// The check if Vault has registered neither tags nor a check of its own, else the tag.
+  /// Acts as `tag` if Vault has registered its tags or its own check, and otherwise as `check`.
   case auto(id: String?)
 }
 
@@ -94,12 +95,12 @@ extension TargetRule {
     }
   }
 
-  /// What Consul itself would return to a client in that network: the service's tagged address, or
-  /// else the node's. The `…_ipv4` and `…_ipv6` tags come last: Consul copies them from the plain
-  /// address.
+  /// The address that Consul would give a client in the `wan` or `lan` network: the service's
+  /// tagged address, or else the node's. The `…_ipv4` and `…_ipv6` tags come last, because Consul
+  /// merely copies them from the untagged address.
   private static func tagged(_ tag: String, of entry: ServiceEntry) -> (host: String, port: Int) {
     func service(_ tag: String) -> (host: String, port: Int)? {
-      // Port 0 means the service's own.
+      // A tagged port of 0 means the service's port.
       entry.serviceTaggedAddresses[tag].map { ($0.address, $0.port == 0 ? entry.port : $0.port) }
     }
     if let address = service(tag) { return address }

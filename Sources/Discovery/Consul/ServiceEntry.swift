@@ -12,11 +12,12 @@ struct ServiceEntry: Equatable, Sendable {
   var nodeTaggedAddresses: [String: String]
 
   var serviceAddress: String
-  /// As sent: -1 for a Unix socket.
+  /// The port as Consul sent it, which is -1 for a Unix socket.
   var port: Int
   var serviceTaggedAddresses: [String: TaggedAddress]
   var tags: [String]
-  /// The index of the service's last change, not of the node's.
+  /// Consul's index at the last change of this instance. A change of its Consul node does not
+  /// count.
   var modifyIndex: UInt64
   var checks: [Check]
 
@@ -29,7 +30,7 @@ struct ServiceEntry: Equatable, Sendable {
     var id: String
     /// `passing`, `warning`, `critical`, or a status of a newer Consul.
     var status: String
-    /// Empty for a check of the whole node.
+    /// The ID of the checked service; empty for a check of the whole Consul node.
     var serviceID: String
     var output: String
   }
@@ -37,7 +38,7 @@ struct ServiceEntry: Equatable, Sendable {
 
 extension ServiceEntry {
   static let instancesMax = MemberList.membersMax
-  /// Longer lists of an instance's checks or tags are refused.
+  /// The most checks or tags of one instance. A response with more is rejected.
   fileprivate static let listMax = 500
 
   static func list(from body: [UInt8]) throws(ServiceEntryError) -> [ServiceEntry] {
@@ -56,7 +57,8 @@ extension ServiceEntry {
   }
 }
 
-/// The keys of Consul's JSON that are read. `Node` is the whole node, and within it its name.
+/// The keys of Consul's JSON that are read. `Node` is the key of both the node object and the name
+/// inside that object.
 private enum Key: String, CodingKey {
   case node = "Node", service = "Service", checks = "Checks"
   case address = "Address", datacenter = "Datacenter", taggedAddresses = "TaggedAddresses"
@@ -112,8 +114,7 @@ extension ServiceEntry.Check: Decodable {
     // A check without a status counts as critical.
     status = try fields.decodeIfPresent(String.self, forKey: .status) ?? "critical"
     serviceID = try fields.decodeIfPresent(String.self, forKey: .serviceID) ?? ""
-    // Clipped, because nodes missing from a response are retained, and a check's output can be as
-    // long as the response.
+    // Clipped to limit memory, because a check's output can be as long as the whole response.
     output = (try fields.decodeIfPresent(String.self, forKey: .output) ?? "").clipped(to: 256)
   }
 }

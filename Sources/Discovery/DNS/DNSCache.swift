@@ -1,10 +1,17 @@
 import Redirect
 import Sys
 
-/// The addresses of every name that discovery uses. libcurl never resolves one: some versions stop
-/// all transfers while a lookup hangs. The caller does the lookups.
+/// The addresses of every host name that discovery uses. This folder resolves names in place of
+/// libcurl, because some versions of libcurl stop all transfers while a lookup hangs. `Inventory`
+/// owns the cache, and `Driver` runs the cache's due lookups in a `Resolver`.
+///
+/// - A *dialed* name is one that discovery connects to.
+/// - A *shared* name has a separate node at each address, as a Kubernetes headless service has.
+/// - An *own* name is this host's name, if it resolves to several local addresses. It is one node.
+/// - The *pinned* addresses of a name are those that a request tries. They are unrelated to the
+///   cluster pin.
 struct DNSCache {
-  /// A connection tries at most this many addresses of a name, unless they are all this host's.
+  /// A connection tries at most this many addresses of a name. An own name has no limit.
   private static let addressesMax = 4
 
   private var names: [String: ResolvedName] = [:]
@@ -43,11 +50,11 @@ struct DNSCache {
   func pinned(_ host: String) -> [String] {
     let hosts = self[host].current.map(\.address.host)
     if self[host].isOwn { return hosts }
-    // A name server's rotation must not look like a change.
+    // Sort a shared name's addresses, so that round-robin DNS does not look like a change.
     return Array((self[host].isShared ? hosts.sorted() : hosts).prefix(Self.addressesMax))
   }
 
-  /// The member with the addresses of its URL's name.
+  /// Returns `member` with the addresses of its URL's host filled in, if it has none yet.
   func pinned(_ member: Member) -> Member {
     guard let url = member.knownEndpoint?.target, member.knownEndpoint?.addresses == [],
       !url.isNumeric
@@ -90,7 +97,7 @@ struct DNSCache {
     }
   }
 
-  /// The names that are this host's own, with several of its addresses.
+  /// The names of this host that resolve to several local addresses.
   var ownNames: [String] { names.filter(\.value.isOwn).map(\.key) }
 
   mutating func prefer(_ addresses: [String]?, of host: String) {
@@ -113,18 +120,20 @@ struct DNSCache {
     if old.isDialed { log(host, from: old, to: self[host]) }
   }
 
-  /// Forgets an address that is no longer in DNS and has stopped responding: it may be reassigned
-  /// to another cluster's node.
+  /// Updates the cache from a probe's result. An address that has left DNS and stopped responding
+  /// is forgotten, because it may be reassigned to another cluster's node.
   ///
-  /// - Returns: whether other addresses are to be probed now.
+  /// - Returns: whether the set of addresses to probe may have changed.
   mutating func observe(_ probe: ProbeOutcome, now: MonotonicTime) -> Bool {
     let host = probe.endpoint.target.host
     let addresses = probe.endpoint.addresses
     let hasFailed = !probe.report.state.isVaultRunning
     let hasNewFamily = names[host]?.recordProbe(at: addresses, responds: !hasFailed) ?? false
-    // The node may have a new address, or the active one may be at an address not yet known.
+    // Resolve again: a failed node may have a new address, and a missing active node may be at an
+    // address that is not yet known.
     if hasFailed || probe.current == nil { resolveSoon(host, now: now) }
-    // The current target is probed in any case, and may respond again.
+    // The target's address is kept even after a failure: the target is still probed, and may
+    // recover.
     guard hasFailed, probe.endpoint != probe.current else {
       failing.remove(probe.endpoint)
       return hasNewFamily

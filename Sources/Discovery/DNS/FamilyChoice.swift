@@ -1,13 +1,13 @@
-/// Which address family to probe if a name has the nodes' IPv4 and IPv6 addresses. Vault often
-/// listens on only one. Clients are sent to the probed address, so the resolver's preferred family
-/// wins whenever it responds.
+/// Chooses which address family to probe if a name has both the IPv4 and the IPv6 addresses of the
+/// nodes. Vault often listens on only one family. Clients are sent to the probed address, so the
+/// resolver's preferred family wins whenever a node responds there.
 struct FamilyChoice {
   enum Stage {
     case preferred
-    /// Nothing responds in the family that was in use.
+    /// No node responded in the chosen family, so both families are probed.
     case both
-    /// The other family responds. The preferred one gets one more round: the nodes may just have
-    /// started.
+    /// A node responds in the other family. The preferred family is probed once more, because the
+    /// nodes may only just have started.
     case confirmingOther
     case other
   }

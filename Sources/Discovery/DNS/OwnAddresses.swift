@@ -3,11 +3,12 @@ import Sys
 
 /// Chooses the address of a node on this host, when the node's name has all local addresses.
 ///
-/// Vault may listen on only one of these addresses. If Vault listens on all, it accepts a PROXY header
-/// only from the addresses that the operator has listed, and a connection to a local address also
-/// comes from that address.
+/// The choice matters, because Vault may listen on only one of these addresses. Also, Vault accepts
+/// a PROXY header only from the source addresses that the operator has listed, and a connection to
+/// a local address has that same address as its source.
 struct OwnAddresses {
-  /// Each peer's route costs three system calls, and nodes rarely need different routes.
+  /// The most addresses of other nodes whose route is looked up. Each lookup costs three system
+  /// calls, and nodes rarely need different routes.
   private static let peersMax = 16
 
   let members: [Member]
@@ -15,8 +16,9 @@ struct OwnAddresses {
   let dns: DNSCache
   let sourceAddress: (_ peer: SocketAddress) -> SocketAddress?
 
-  /// First the address that Consul or a seed has for that node, and then this host's source addresses
-  /// towards the other nodes. Nil if no such address is known yet, and a lookup is still open.
+  /// The local addresses to try first for `host`: those that Consul or a seed gives for the node,
+  /// then those from which this host reaches the other nodes. Nil if none is known yet, and a
+  /// configured name still awaits its lookup.
   func preferred(for host: String) -> [String]? {
     let local = Set(dns[host].lastResponse.map(\.address.host))
     let own = members.filter { $0.url.host == host }
@@ -25,7 +27,7 @@ struct OwnAddresses {
     let known = (own.compactMap(\.registeredAddress) + seeds).map(\.host)
     let peers = members.flatMap(addresses).filter { !$0.isLoopback && !local.contains($0.host) }
     let outbound = peers.prefix(Self.peersMax).compactMap { sourceAddress($0)?.host }
-    // A name server's rotation must not change the order.
+    // Sorted, so that round-robin DNS does not change the order.
     let preferred = (known.sorted() + outbound.sorted()).filter(local.contains)
 
     let isWaiting = source.configuredHosts(dns).contains { !dns[$0].isOwn && !dns[$0].isComplete }

@@ -5,36 +5,40 @@ struct ResolvedName {
   static let interval = Duration.seconds(10)
   /// The shortest pause between two lookups, while a node fails or none is active.
   static let shortestInterval = Duration.seconds(1)
-  /// How long an address is remembered after DNS stops returning it. A name server may return only
-  /// some of many addresses, and others each time (Consul returns three).
+  /// How long an address is remembered after DNS stops returning it. A name server may return a
+  /// different subset of the addresses each time (Consul returns three).
   static let retention = Duration.seconds(60)
 
-  /// Whether discovery connects to it. Other names only locate a target, and need not resolve.
+  /// Whether discovery connects to this name. Other names are resolved only to learn where a target
+  /// is, and may fail to resolve.
   var isDialed = false
-  /// Whether its lookups are logged and counted: it is in the options, or the target's. A node that
-  /// has been replaced often loses its name, and that is no fault.
+  /// Whether lookups are counted and their failures logged: true for names in the options, and for
+  /// the target's name. Other names may vanish without a fault, as when a node is replaced.
   var isReported = false
-  /// Nil while a lookup is running, unless another one has to follow it.
+  /// When the next lookup is due. Nil while a lookup is running, unless the next one has already
+  /// been requested.
   var dueAt: MonotonicTime? = .zero
-  /// For this host's own name: the addresses to try first, in their order. Nil while that is not
-  /// known yet, and until then the name counts as unresolved.
+  /// If `isOwn`: the addresses to try first, in order. Nil until `OwnAddresses` has chosen them,
+  /// and meanwhile the name counts as unresolved.
   var preferred: [String]?
   /// Why the last lookup failed. The known addresses stay in use; probes show whether they work.
   private(set) var failure: String?
-  /// The addresses of the last response come first, in its order.
+  /// The remembered addresses, each with the time when DNS last returned it. Those of the last
+  /// response come first, in that response's order.
   private var found: [(address: ResolvedAddress, at: MonotonicTime)] = []
   private var earliest = MonotonicTime.zero
-  /// When it last turned out to stand for several nodes, and when an earlier address last came
-  /// back. Nil once that is longer ago than `retention`.
+  /// `sharedAt` is when DNS last showed several nodes behind this name; nil once that is older than
+  /// `retention`. `returnedAt` is when an address that had left the responses last came back.
   private var sharedAt: MonotonicTime?
   private var returnedAt: MonotonicTime?
   private var family = FamilyChoice()
 
-  /// Whether it stands for a node at each address, like a headless service.
+  /// Whether each address of this name is a separate node, as with a Kubernetes headless service.
   var isShared: Bool { sharedAt != nil }
   /// Whether the name is this host's own, with several local addresses that are all one node's.
   var isOwn: Bool { found.first?.address.isOfOwnName == true }
-  /// By the last response alone. One address of each family belongs to one node.
+  /// Whether the last response has several addresses of one family, and so shows several nodes.
+  /// False for this host's own name.
   var hasSeveralAddresses: Bool {
     let addresses = Set(lastResponse.map(\.address))
     return !isOwn && addresses.count > Set(addresses.map(\.family)).count
@@ -47,14 +51,16 @@ struct ResolvedName {
   var current: [ResolvedAddress] {
     guard isOwn else { return lastResponse }
     guard let preferred else { return [] }
-    // Through loopback, Vault would take each relayed client for a local one.
+    // Loopback comes last: over loopback, Vault would see each passthrough client as a local
+    // client.
     func rank(_ address: SocketAddress) -> Int {
       address.isLoopback ? .max : preferred.firstIndex(of: address.host) ?? preferred.count
     }
     return lastResponse.sorted { rank($0.address) < rank($1.address) }
   }
 
-  /// The remembered addresses of the family that responds, so that a host with both is probed once.
+  /// The remembered addresses to probe. They are normally of one family (see `FamilyChoice`), so
+  /// that a node with IPv4 and IPv6 is probed once.
   var onePerNode: [ResolvedAddress] {
     let (preferred, other) = byFamily
     return switch family.stage {
@@ -64,7 +70,8 @@ struct ResolvedName {
     }
   }
 
-  /// The resolver's first family is preferred (RFC 6724), unless only the other one has several.
+  /// The remembered addresses, split by family. The family that the resolver lists first is
+  /// preferred (RFC 6724), unless it has one address and the other family has several.
   private var byFamily: (preferred: [ResolvedAddress], other: [ResolvedAddress]) {
     let all = found.map(\.address)
     let first = all.filter { $0.address.family == all.first?.address.family }
@@ -77,7 +84,7 @@ struct ResolvedName {
     return dueAt <= now
   }
 
-  /// - Returns: whether `onePerNode` has changed.
+  /// - Returns: whether `onePerNode` may have changed.
   mutating func recordProbe(at addresses: [String], responds: Bool) -> Bool {
     guard isShared, addresses.count == 1 else { return false }
     let (preferred, other) = byFamily
@@ -89,7 +96,7 @@ struct ResolvedName {
   }
 
   mutating func resolveSoon(now: MonotonicTime) {
-    // A lookup that is running is recent enough.
+    // If a lookup is running, `dueAt` stays nil: that lookup's result will be recent enough.
     dueAt = dueAt.map { min($0, max(now, earliest)) }
   }
 
@@ -135,7 +142,8 @@ struct ResolvedName {
       return (resolved, now)
     }
     found += old.filter { isRecent($0.at) && !new.contains($0.address.address) }
-    // One return is a node that has moved back. More are a name server that rotates its addresses.
+    // An address that comes back once may be a node that has moved back. If addresses keep coming
+    // back, the name server is rotating through several nodes.
     let hasReturned = old.contains { $0.at != old.first?.at && new.contains($0.address.address) }
     let rotates = hasReturned && (isRecent(returnedAt) || isRecent(sharedAt))
     if hasSeveralAddresses || rotates { sharedAt = now }

@@ -10,11 +10,12 @@ final class Resolver: Sendable {
   typealias Finished = (query: DNSQuery, result: DNSResult)
 
   static let threadsMax = 16
-  /// Beyond this queue length the oldest query fails: it is from an outdated catalog.
+  /// The longest queue. Beyond it, the oldest query fails, since its name is from an outdated
+  /// catalog.
   static let waitingMax = 2 * ServiceEntry.instancesMax
 
   private struct State {
-    /// Empty while fewer than `threadsMax` threads run.
+    /// The queries that wait for a thread. Empty while fewer than `threadsMax` threads run.
     var waiting: [DNSQuery] = []
     var threads = 0
     var finished: [Finished] = []
@@ -98,7 +99,7 @@ struct ResolvedAddress: Hashable, Sendable {
   let address: SocketAddress
   /// From reverse DNS. Nil if the address has no name, or none was requested.
   var name: String?
-  /// The address is one of several that this host's own name has, all of them local.
+  /// Whether this is an address of this host's own name, and that name has several, all local.
   var isOfOwnName = false
 }
 
@@ -106,7 +107,7 @@ struct ResolvedAddress: Hashable, Sendable {
 typealias DNSResult = Result<[ResolvedAddress], OutboundFailure>
 
 extension DNSQuery {
-  /// Further addresses of a name are ignored, unless they are all this host's.
+  /// The most addresses that are kept for one name. This host's own name has no limit.
   static let addressesMax = 64
 
   /// Uses getaddrinfo(3), as other programs on this machine do. It blocks for as long as
@@ -147,9 +148,12 @@ extension DNSQuery {
     return .success(usable)
   }
 
-  /// nss-myhostname and systemd-resolved give the host's own name every local address, such as that
-  /// of a container bridge. That name is one node all the same. Local addresses alone do not show
-  /// this: another name may stand for a load balancer, or for several nodes, on this host.
+  /// Drops link-local addresses if there are others, and marks the addresses of this host's own
+  /// name.
+  ///
+  /// nss-myhostname and systemd-resolved give the host's name every local address, even a container
+  /// bridge's, but that name is still one node. The name itself must match: another name with local
+  /// addresses may stand for a load balancer, or for several nodes.
   ///
   /// - Parameter interfaces: this host's addresses now, since a bridge can appear at any time.
   func interpret(

@@ -8,14 +8,15 @@ package struct AuthoritySource: Hashable, Sendable {
   package let name: String
   package let authorities: ServerAuthorities
 
-  /// An empty one counts as unset: an empty BAO_CACERT must not widen the trust to the system's CAs.
+  /// The variables for the nodes' CAs, in order of precedence. An empty variable counts as unset,
+  /// so that an empty `BAO_CACERT` does not hide `VAULT_CACERT` and leave the system's CAs trusted.
   package static let vaultVariables = ["CACERT", "CACERT_BYTES", "CAPATH"].flatMap {
     ["BAO_" + $0, "VAULT_" + $0]
   }
   package static let consulVariables = ["CONSUL_CACERT", "CONSUL_CAPATH"]
 
-  /// The CAs of the Vault nodes, for probes and for the verdict on our own certificate. Nil for the
-  /// system's.
+  /// The CAs of the Vault nodes, for probes and for checking the redirector's own certificate. Nil
+  /// means the system's CAs.
   ///
   /// - Parameter file: `--vault-cacert`.
   package static func vault(

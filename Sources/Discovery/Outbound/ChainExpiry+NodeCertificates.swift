@@ -11,7 +11,8 @@ extension ChainExpiry {
 }
 
 extension NodeCertificate {
-  /// Names and serial numbers have no limit, but a response and a log line do.
+  /// Clips the names and the serial number. They can have any length, but the status response and a
+  /// log line have a size limit.
   fileprivate init(_ role: Role, _ facts: CertificateFacts) {
     self.init(
       role: role, subject: facts.subject.clipped(to: 256),

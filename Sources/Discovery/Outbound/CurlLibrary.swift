@@ -3,7 +3,8 @@ import TLS
 
 /// The libcurl that the host provides, which need not be the one whose headers were compiled in.
 package enum CurlLibrary {
-  /// The result of curl_global_init(3), which the first use calls. It is never torn down.
+  /// The result of curl_global_init(3), which runs when this value is first read. libcurl is never
+  /// cleaned up.
   static let setUpCode = curl_global_init(Int(CURL_GLOBAL_DEFAULT))
 
   /// Why this libcurl cannot be used; nil if it can. Read it before any other thread starts.
@@ -15,7 +16,9 @@ package enum CurlLibrary {
     return incompatibility(backends: backends ?? "", openSSLMajor: openSSLMajorVersion)
   }
 
-  /// `Transfer` passes libcurl's TLS context to this program's OpenSSL, so both must use the same.
+  /// Why a libcurl with these TLS backends cannot be used; nil if it can. `Transfer` passes
+  /// libcurl's TLS context to this program's OpenSSL, so libcurl must use the same major version of
+  /// OpenSSL.
   ///
   /// - Parameter backends: as `curl --version` prints them: `(GnuTLS/3.7.9) OpenSSL/3.0.19`. Those
   ///   in parentheses are not in use.

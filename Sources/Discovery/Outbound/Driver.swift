@@ -1,6 +1,11 @@
 import Sys
 
-/// Does the I/O of a `DiscoveryMachine`, for the daemon and for the one-shot commands.
+/// Does the I/O of a `DiscoveryMachine`. `DiscoveryThread` calls it in the daemon, and
+/// `discoverNodes` in the one-shot commands.
+///
+/// This folder is the HTTP client for Consul and the nodes. An `OutboundRequest` describes a GET
+/// request, a `Transfer` performs it with libcurl, and a `TransferLoop` runs many transfers at
+/// once. `OutboundSecurity` has the TLS settings, in which *authorities* are the trusted CAs.
 ///
 /// Confined to one thread, except for `loop.waker`.
 struct Driver {

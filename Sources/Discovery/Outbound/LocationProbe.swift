@@ -1,14 +1,15 @@
 package import Redirect
 package import Sys
 
-/// Visits a redirect target as an ordinary client would: by its own name, and ignoring
-/// `VAULT_TLS_SERVER_NAME` and `VAULT_SKIP_VERIFY`. It sends no token, and blocks.
+/// Connects to a redirect target for the diagnosis, as an ordinary client would: by the target's
+/// own name, ignoring `VAULT_TLS_SERVER_NAME` and `VAULT_SKIP_VERIFY`. It sends no token, and
+/// blocks.
 package struct LocationProbe {
   package enum Outcome {
     /// The response to `/v1/sys/health`; with https, over a verified connection.
     case response(NodeState, text: String, cluster: String?)
     case unreachable(String)
-    /// Nothing can be verified on this host.
+    /// The system's CAs cannot be loaded, so no certificate can be verified.
     case noCABundle(String)
     /// The port speaks TLS and the target is http, or the reverse.
     case wrongScheme
@@ -74,7 +75,8 @@ package struct LocationProbe {
       default: outcome
       }
     case .unknownIssuer:
-      // The name is checked after the chain, and clients that do have the CA would fail on it.
+      // Check the name separately. An unknown issuer hides a wrong name, which would fail even the
+      // clients that trust the CA.
       let transfer = Transfer(request)
       transfer.verifyNameOnly()
       let second = Self.outcome(of: transfer)
@@ -86,7 +88,8 @@ package struct LocationProbe {
     }
   }
 
-  /// The same request with another `Host`, as the CLIs and agents send it after a redirect.
+  /// Requests the target's health with `host` in the `Host` header. The CLIs and agents keep their
+  /// original `Host` after a redirect.
   package func connect(to addresses: [SocketAddress], keepingHost host: String) -> Outcome {
     var request = request(to: addresses.map(\.host), port: target.port)
     request.fields.append((name: "Host", value: host))

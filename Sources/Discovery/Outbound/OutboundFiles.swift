@@ -3,9 +3,10 @@ package import TLS
 /// Why a file for Consul or the nodes is unusable.
 package struct FileFault: Equatable, Sendable {
   package let error: DiscoveryError
-  /// If not, a start only warns of it.
+  /// Whether the fault prevents the daemon from starting. Otherwise the daemon only warns at
+  /// startup.
   package let failsStart: Bool
-  /// Whether this process has had usable content, which it then keeps using.
+  /// Whether this process read usable content from the file earlier, and keeps using that content.
   package let hasEarlierContent: Bool
 
   init(_ error: DiscoveryError, failsStart: Bool, hasEarlierContent: Bool) {
@@ -14,14 +15,16 @@ package struct FileFault: Equatable, Sendable {
     self.hasEarlierContent = hasEarlierContent
   }
 
-  /// Without the options that name the file.
+  /// The error's text, for finding duplicates. For a TLS file, it omits the options that name the
+  /// file.
   fileprivate var cause: String {
     if case .credentials(_, let cause) = error { "\(cause)" } else { error.message }
   }
 }
 
-/// The files for Consul and the nodes. A running process keeps the last good content of each, which
-/// the next process will not have.
+/// The CA, client certificate and token files for connections to Consul and the nodes.
+/// `TLSReloader` checks them, because a broken file could go unnoticed: the running process keeps
+/// its last good content, but the next process will not have that content.
 package struct OutboundFiles: Sendable {
   private let nodes: OutboundSecurity?
   private let probesUseTLS: Bool
@@ -43,8 +46,8 @@ package struct OutboundFiles: Sendable {
 
   private var consulUsesTLS: Bool { consul?.endpoints.contains(where: \.usesTLS) ?? false }
 
-  /// The client certificates that connections present, and the last CA of each set that verifies a
-  /// server. It reads no file.
+  /// The certificates whose expiry is watched: our client certificates, and the CA that expires
+  /// last in each set of trusted CAs. It reads no file.
   package var expiring: [Expiring] {
     let consul = consulUsesTLS ? consul?.security : nil
     let clients = [nodes, consul].flatMap { $0?.expiringClient ?? [] }

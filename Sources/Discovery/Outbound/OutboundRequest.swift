@@ -9,10 +9,10 @@ struct OutboundRequest: Sendable {
   /// A name, or an address without brackets.
   var host: String
   var port: UInt16
-  /// The addresses of `host`; empty if that is an address.
+  /// The IP addresses to connect to; empty if `host` is itself an IP address.
   ///
-  /// libcurl resolves no names: before version 7.87, a hanging lookup stops all of its transfers.
-  /// Pinned addresses also identify the node that sent a 200.
+  /// The caller resolves the name, because before libcurl 7.87 a hanging lookup stops all
+  /// transfers. Fixed addresses also show which node sent a 200.
   var addresses: [String] = []
   /// The Unix socket to connect to instead of the host.
   var unixSocket: String?
@@ -22,18 +22,21 @@ struct OutboundRequest: Sendable {
   var fields: [(name: String, value: String)] = []
   /// `user:password` for Basic authentication (RFC 7617).
   var credentials: String?
-  /// From connecting to the last byte of the body.
+  /// The time limit of the whole request, from connecting to the last byte of the body.
   var timeout: Duration
   var connectTimeout: Duration
   var bodyBytesMax: Int
   var security: OutboundSecurity
-  /// An older connection is closed after this request. Nil: no limit.
+  /// If the connection has reached this age, it is closed after the response. Nil means no limit.
   var connectionAgeMax: Duration?
-  /// After these statuses it stays open all the same, for a request that must reach the same node.
+  /// After a response with one of these statuses, the connection stays open whatever its age,
+  /// because the next request must reach the same node.
   var followedStatuses: [Int] = []
-  /// Whether to report when the connection that stays open after the response ends.
+  /// Whether `TransferLoop` watches the idle connection after the response, and reports when it
+  /// closes.
   var watchesConnection = false
-  /// Whether to connect even if the pool has a connection to the server. That one stays in the pool.
+  /// Whether to open a new connection even if the pool has one to the server. The old connection
+  /// stays in the pool.
   var needsNewConnection = false
 
   /// `host:port`, with an IPv6 address in brackets.
@@ -57,21 +60,24 @@ struct OutboundRequest: Sendable {
     return serverName.map { _ in authority }
   }
 
-  /// What libcurl connects to: the only address, or an invented name for several; nil without
-  /// addresses. It changes with them, so that libcurl reuses no connection to old ones.
+  /// The host that libcurl connects to: the only address, or an invented name that stands for
+  /// several; nil if `addresses` is empty. The name changes with the addresses, so that libcurl
+  /// reuses no connection to an old address.
   var pinned: String? {
     guard let first = addresses.first else { return nil }
     if addresses.count == 1 { return bracketed(first) }
     var label = String(addresses.joined(separator: "_").map { $0 == "." || $0 == ":" ? "-" : $0 })
-    // libcurl takes at most 255 bytes, and a host with containers has many addresses.
+    // Hash a long label: libcurl limits a name to 255 bytes, and a host with containers has many
+    // addresses.
     if label.utf8.count > 200 { label = String(UInt(bitPattern: label.hashValue), radix: 16) }
-    // No name server is queried for `.invalid` (RFC 6761 §6.4): `pinnedAddresses` has the addresses.
-    // There `-` or `+` at the beginning of a name would have another meaning.
+    // No name server is queried for `.invalid` (RFC 6761 §6.4): `pinnedAddresses` supplies the
+    // addresses. The prefix `at-` is there because a leading `-` or `+` is special in
+    // CURLOPT_RESOLVE.
     return "at-" + label + ".invalid"
   }
 
-  /// The addresses of the invented name for CURLOPT_RESOLVE(3); `+` lets them expire as others do.
-  /// Nil for fewer than two, which need no name.
+  /// The CURLOPT_RESOLVE(3) entry that maps the invented name to its addresses. The `+` lets the
+  /// entry expire from libcurl's DNS cache. Nil for fewer than two addresses, which need no name.
   var pinnedAddresses: String? {
     guard addresses.count > 1, let pinned else { return nil }
     return "+\(pinned):\(port):" + addresses.map(bracketed).joined(separator: ",")
@@ -87,10 +93,11 @@ struct OutboundRequest: Sendable {
 /// A response with any status.
 struct OutboundResponse: Sendable {
   var status: Int
-  /// Names are in lower case; the last value of a name counts.
+  /// The header fields, by lower-case name. If a field is repeated, the last value counts.
   var fields: [String: String] = [:]
   var body: [UInt8] = []
-  /// Nil unless the request has opened a connection to a node, and verified its chain.
+  /// The node's certificates. Nil unless this request opened the connection, and verified the
+  /// chain.
   var certificates: [NodeCertificate]?
 }
 
@@ -122,8 +129,8 @@ struct OutboundFailure: Error, Equatable, Sendable {
 
   /// Whether the server took part in a TLS handshake for this request.
   enum Handshake: Sendable {
-    /// It did not end, or there is no TLS. A TCP connection shows nothing: the kernel accepts one
-    /// for a frozen process.
+    /// The handshake did not finish, or the request has no TLS. A TCP connection alone proves
+    /// nothing, because the kernel accepts connections for a frozen process.
     case missing
     case completed
     /// The request reused a TLS connection.
@@ -131,7 +138,8 @@ struct OutboundFailure: Error, Equatable, Sendable {
   }
 
   let kind: Kind
-  /// libcurl's text, the resolver's or ours: printable, without query strings.
+  /// The message from libcurl, the resolver or this program. It is printable, and has no query
+  /// string.
   let reason: String
   /// The cause of a `.tls` failure, if it is one of these.
   var tlsFault: TLSFault?
@@ -139,7 +147,7 @@ struct OutboundFailure: Error, Equatable, Sendable {
   var isSocketDenied = false
   /// Whether the system's CAs were to be used, and cannot be loaded.
   var lacksCABundle = false
-  /// Known only for `.timedOut`.
+  /// How far the TLS handshake got. It is set only if `kind` is `.timedOut`.
   var handshake = Handshake.missing
 }
 

@@ -3,7 +3,8 @@ package import TLS
 
 /// TLS of an outgoing connection: how to check the server, and which certificate to present.
 package struct OutboundSecurity: Hashable, Sendable {
-  /// The trusted CAs and our certificate. All copies of this value share their last good content.
+  /// The trusted CAs and our client certificate. All copies of this struct share the last good
+  /// content of those files.
   var credentials = OutboundCredentials()
   /// The option that names the CAs; nil for the system's.
   private var authorityOption: String?
@@ -11,7 +12,8 @@ package struct OutboundSecurity: Hashable, Sendable {
   private var clientVariables: [String] = []
   /// The name to request (SNI) and to verify, if it is not the URL's host.
   package var serverName: String?
-  /// False accepts any certificate. It is set only if the operator explicitly requests it.
+  /// Whether to verify the server's certificate. Discovery skips verification only if the operator
+  /// asks for that.
   package var verifies = true
   /// Warnings about the files, found at startup.
   private(set) var warnings: [String] = []
@@ -19,11 +21,12 @@ package struct OutboundSecurity: Hashable, Sendable {
   /// Verifies the server by the system's CAs, and presents no certificate.
   package init() {}
 
-  /// Nil for the system's.
+  /// The trusted CAs; nil means the system's CAs.
   package var authorities: ServerAuthorities? { credentials.authorities }
 
-  /// Of the CAs that connections get, the one that expires last, after which no server is verified. A
-  /// server's own CA may expire earlier, but the files do not show which one that is.
+  /// The trusted CA that expires last. After that date, no server can be verified. A server's own
+  /// CA may expire earlier, but the files do not show which CA that is. Nil with the system's CAs,
+  /// or without verification.
   var expiringAuthority: Expiring? {
     let last = credentials.trustedAuthorities.max { $0.notAfter < $1.notAfter }
     guard verifies, let authorityOption, let last else { return nil }
@@ -41,9 +44,11 @@ package struct OutboundSecurity: Hashable, Sendable {
 
   var readsFiles: Bool { authorities != nil || certificateFile != nil }
 
-  /// Reads the files, at the start and periodically, and keeps what is good.
+  /// Reads the CA and client certificate files, and keeps usable content for new connections. It is
+  /// called at startup and periodically.
   ///
-  /// - Parameter usesTLS: false if no address uses TLS: an encrypted key then fails no start.
+  /// - Parameter usesTLS: false if no address uses TLS. An encrypted key then does not prevent a
+  ///   start.
   func checkFiles(usesTLS: Bool = true) -> (warnings: [String], faults: [FileFault]) {
     let now = WallClock.now()
     var warnings: [String] = []
@@ -79,15 +84,15 @@ package struct OutboundSecurity: Hashable, Sendable {
 }
 
 extension OutboundSecurity {
-  /// Reads the Vault CLI's variables. OpenBao's name for each (`BAO_…`) comes first, and
-  /// `--vault-cacert` comes before both.
+  /// Reads the Vault CLI's variables. OpenBao's name for each (`BAO_…`) takes precedence, and
+  /// `--vault-cacert` overrides all CA variables.
   ///
   /// - Throws: an error that names the variable or the option, or a file that cannot be read or has
   ///   the wrong content.
   package static func vault(
     environment: Environment, authorityFile: String?
   ) throws(DiscoveryError) -> OutboundSecurity {
-    // As for `bao`, an empty variable hides Vault's.
+    // As in the `bao` CLI, even an empty `BAO_SKIP_VERIFY` overrides `VAULT_SKIP_VERIFY`.
     let skip = environment.has("BAO_SKIP_VERIFY") ? "BAO_SKIP_VERIFY" : "VAULT_SKIP_VERIFY"
     do {
       let skipsVerification = try environment.flag(skip) ?? false
@@ -108,10 +113,10 @@ extension OutboundSecurity {
   /// when it first connects.
   ///
   /// - Parameters:
-  ///   - variable: returns a variable's name for its end, which is the same for all programs:
-  ///     `CLIENT_CERT`, `CLIENT_KEY` or `TLS_SERVER_NAME`.
-  ///   - source: nil for the system's CAs.
-  ///   - verification: off accepts any certificate. `variable` is the one that sets it.
+  ///   - variable: returns the full name of a variable, given its suffix: `CLIENT_CERT`,
+  ///     `CLIENT_KEY` or `TLS_SERVER_NAME`.
+  ///   - source: the option that names the CAs; nil for the system's CAs.
+  ///   - verification: whether to verify the server's certificate, and the variable that sets this.
   ///   - usesTLS: false if no address uses TLS: an encrypted key is then worth only a warning.
   /// - Throws: an error that names the variable or the option.
   init(

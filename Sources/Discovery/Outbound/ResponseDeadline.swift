@@ -3,13 +3,15 @@ import Sys
 /// Lets a request's timeout run across reloads. A reload cancels the request and sends it again, so
 /// with frequent reloads a server that hangs would otherwise never time out.
 struct ResponseDeadline {
-  /// A working server needs some time for the repeated request. This is shorter than
-  /// `DiscoveryThread.reloadInterval`, so the next reload does not cancel that request too.
+  /// The least time that the repeated request gets, so that a working server can respond. It is
+  /// shorter than `DiscoveryThread.reloadInterval`, so the next reload cannot cancel that request
+  /// too.
   private static let timeoutMin = Duration.seconds(1)
 
   private var deadline: MonotonicTime?
 
-  /// Shortens the request's timeouts to what the cancelled requests have left.
+  /// Shortens the request's timeouts to the time that remains until the cancelled request's
+  /// deadline.
   mutating func apply(to request: inout OutboundRequest, now: MonotonicTime) {
     let own = now + request.timeout
     let earliest = min(deadline ?? own, own)

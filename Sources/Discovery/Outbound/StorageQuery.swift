@@ -1,8 +1,8 @@
 import Sys
 
-/// A kind of Vault's storage for which there is advice. The raw value is its `storage_type`.
+/// A Vault storage backend for which the diagnosis has advice. The raw value is its `storage_type`.
 ///
-/// An `ha_storage` is not reported.
+/// Vault does not report a separate `ha_storage` backend.
 package enum Storage: String, Decodable, Sendable {
   case consul, dynamodb, postgresql
 }
@@ -23,7 +23,7 @@ package struct StorageQuery {
 
   let request: OutboundRequest
 
-  /// Nil without a target.
+  /// Returns nil if `table` has no target.
   ///
   /// - Parameter version: this program's version, for `User-Agent`.
   package init?(_ table: NodeTable, security: OutboundSecurity, version: String) {
@@ -35,7 +35,8 @@ package struct StorageQuery {
     self.request = request
   }
 
-  /// Nil for any other storage, any other response, or none.
+  /// The target's storage backend. Nil if the request fails, or `Storage` has no case for the
+  /// backend.
   package func perform() -> Storage? {
     guard let response = try? Transfer(request).perform().get(), response.status == 200 else {
       return nil

@@ -24,12 +24,12 @@ final class Transfer {
 
   /// The sockets that libcurl has opened since the loop last looked.
   var newSockets: [Int32] = []
-  /// False on a reused connection.
+  /// Whether this transfer opened a connection instead of reusing one.
   private var hasOpenedSocket = false
   private var response = OutboundResponse(status: 0)
   private var fieldBytes = 0
   private var overflowed: String?
-  /// Nil unless this transfer opened a TLS connection.
+  /// Observes the TLS handshake; nil unless this transfer opened a TLS connection.
   private var handshake: OutboundHandshake?
   /// Why the CAs or the client certificate could not be used for the connection.
   private var fileError: TLSError?
@@ -74,8 +74,9 @@ final class Transfer {
     set(CURLOPT_TIMEOUT_MS, max(1, request.timeout.wholeMilliseconds))
     set(CURLOPT_CONNECTTIMEOUT_MS, max(1, request.connectTimeout.wholeMilliseconds))
     set(CURLOPT_MAXFILESIZE, request.bodyBytesMax)
-    // We request no compression. libcurl would still decode several layers of it, and while nothing
-    // comes out of them, neither a timeout nor `bodyBytesMax` ends that.
+    // Turn decompression off. Although we request no compression, libcurl would decode several
+    // nested layers. While those layers produce no output, neither a timeout nor `bodyBytesMax`
+    // stops it.
     set(CURLOPT_HTTP_CONTENT_DECODING, 0)
     set(CURLOPT_TCP_KEEPALIVE, 1)
     set(CURLOPT_TCP_KEEPIDLE, 15)
@@ -118,24 +119,25 @@ final class Transfer {
     let security = request.security
     set(CURLOPT_SSL_VERIFYPEER, security.verifies ? 1 : 0)
     set(CURLOPT_SSL_VERIFYHOST, security.verifies ? 2 : 0)
-    // libcurl reuses a connection if its own TLS options match, and does not know the CAs and the
-    // certificate that `prepare` sets. Two spellings of the same maximum version keep a connection
-    // that was verified as Consul from being used for a node at that address, and vice versa.
+    // A connection verified with Consul's CAs must not be reused for a node at the same address, or
+    // vice versa. libcurl compares only its own TLS options, and not the CAs and the certificate
+    // that `prepare` sets. So the two services spell the same maximum TLS version differently.
     let newest = request.service == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
-    // A resumed session shows no certificate: one that has expired, or whose CA is no longer
-    // trusted, would go unnoticed. Newer versions of libcurl share sessions among all transfers.
+    // Never resume a session. The server would send no certificate, so an expired or no longer
+    // trusted certificate would go unnoticed. Newer versions of libcurl share sessions among all
+    // transfers.
     set(CURLOPT_SSL_SESSIONID_CACHE, 0)
     if security.authorities != nil {
-      // This only saves loading the system's CAs. `prepare` decides what is trusted.
+      // Skip loading the system's CAs, which only saves time: `prepare` decides what is trusted.
       set(CURLOPT_CAINFO, nil)
       set(CURLOPT_CAPATH, nil)
     }
   }
 
-  /// Sets up the `SSL_CTX` of a new connection, with the files' last good content. Unlike libcurl's
-  /// blob options, this reads nothing for a request on an open connection, and leaves no copy of
-  /// the key in memory that is not wiped.
+  /// Sets up the `SSL_CTX` of a new connection, with the last good content of the CA and client
+  /// certificate files. libcurl's blob options are not used: they would read the content for every
+  /// request, and leave an unwiped copy of the key in memory.
   private func prepare(_ tls: UnsafeMutableRawPointer) -> CURLcode {
     // libcurl uses the same OpenSSL as this program (`CurlLibrary`), and keeps the context valid
     // during the call.
@@ -210,7 +212,7 @@ final class Transfer {
       return false
     }
     if line.hasPrefix("HTTP/") { response.fields.removeAll() }
-    // A field's name is ASCII (RFC 9110 §5.1). Hashing any other could take seconds.
+    // Skip a field whose name is not ASCII (RFC 9110 §5.1). Hashing such a name could take seconds.
     guard let colon = line.utf8.firstIndex(of: UInt8(ascii: ":")),
       line.utf8[..<colon].allSatisfy({ $0 < 0x80 })
     else { return true }
@@ -263,7 +265,8 @@ final class Transfer {
       text = text.replacing(pinned, with: request.host)
     }
     var code = code
-    // libcurl goes by OpenSSL's first error, which for a wrong signature is not about certificates.
+    // Report a bad chain as a failed verification. libcurl chooses its code from OpenSSL's first
+    // error, and for a wrong signature that error is not a certificate error.
     if code == CURLE_SSL_CONNECT_ERROR, let chainError = handshake?.chainError {
       code = CURLE_PEER_FAILED_VERIFICATION
       verifyResult = chainError

@@ -9,12 +9,15 @@ struct TransferError {
   let systemError: Int32
   /// libcurl's first message during the transfer; may be empty.
   let message: String
-  /// `.notStarted` without TLS, and on a reused connection.
+  /// How far the TLS handshake got; `.notStarted` without TLS, and on a reused connection.
   let handshake: OutboundHandshake.Stage
   var serverNames: [String]?
-  /// `X509_V_OK` (0), `X509_V_ERR_UNSPECIFIED` (1) until libcurl has asked, or why the chain failed:
-  /// 10 is an expired certificate, 2 and 18 to 21 are missing issuers and self-signed certificates, and
-  /// 7 is a wrong signature, as with another CA of the same name (X509_STORE_CTX_get_error(3)).
+  /// OpenSSL's result for the server's chain (X509_STORE_CTX_get_error(3)):
+  /// - 0: the chain is valid.
+  /// - 1: libcurl has not yet asked OpenSSL for the result.
+  /// - 2, and 18 to 21: an issuer is missing, or a certificate is self-signed.
+  /// - 7: a signature is wrong, as with another CA of the same name.
+  /// - 10: a certificate has expired.
   var verifyResult = 0
 
   // TLS alerts (RFC 8446 §6).
@@ -22,7 +25,8 @@ struct TransferError {
   private static let internalError: UInt8 = 80
   private static let noApplicationProtocol: UInt8 = 120
 
-  /// The hint comes before libcurl's message, because the reason may be clipped.
+  /// Classifies the error. In the reason, our hint comes before libcurl's message, because the end
+  /// may be clipped.
   func failure(of request: OutboundRequest) -> OutboundFailure {
     func failure(_ kind: OutboundFailure.Kind, _ hint: String? = nil) -> OutboundFailure {
       let reason = sanitized(hint.map { "\($0) (\(cause))" } ?? cause)
@@ -32,7 +36,7 @@ struct TransferError {
       return connectFailure(atUnixSocket: path)
     }
     let isVault = request.service == .vault
-    // libcurl itself reads no other CAs than the system's.
+    // This error is about the system's CAs, because libcurl itself reads no other CA file.
     if code == CURLE_SSL_CACERT_BADFILE {
       let option = isVault ? "--vault-cacert" : "CONSUL_CACERT"
       var failure = failure(
@@ -53,7 +57,8 @@ struct TransferError {
     case .notTLS:
       let variable = isVault ? "" : " and unset CONSUL_HTTP_SSL"
       return failure(.tls, "the port does not speak TLS: use http://\(variable), or the TLS port")
-    // The cluster listener picks its certificate by ALPN, and has none for HTTP.
+    // Vault's cluster port sends these alerts: it picks its certificate by ALPN, and has none for
+    // HTTP.
     case .helloRejected(Self.internalError) where isVault,
       .helloRejected(Self.noApplicationProtocol) where isVault:
       return failure(
@@ -86,11 +91,13 @@ struct TransferError {
     return unsafe String(cString: curl_easy_strerror(code))
   }
 
-  /// A transfer first closes dead connections, such as one that `TransferLoop` has shut down. That can
-  /// fail, and libcurl then keeps the old socket's message in place of any later one.
+  /// Whether `message` describes the error in `code`. A transfer first closes dead connections,
+  /// such as one that `TransferLoop` has shut down. If that fails, libcurl keeps the message about
+  /// the old socket, and drops the message of any later error.
   private var messageFitsCode: Bool {
     if message.hasPrefix("Send failure") {
-      // A peer can reset before the ClientHello is sent. A socket that was shut down gives EPIPE.
+      // During a handshake, a reset is a real error: a peer can reset before the ClientHello is
+      // sent. An old socket that was shut down gives EPIPE instead.
       let isReset = message.hasSuffix(SystemError.text(of: ECONNRESET))
       return code == CURLE_SEND_ERROR || (code == CURLE_SSL_CONNECT_ERROR && isReset)
     }
@@ -100,7 +107,8 @@ struct TransferError {
     return !message.isEmpty
   }
 
-  /// libcurl's message would name the URL's host and port, and no cause.
+  /// Describes a failed connection to a Unix socket. libcurl's message would name the URL's host
+  /// and port, and no cause.
   private func connectFailure(atUnixSocket path: String) -> OutboundFailure {
     let isDenied = systemError == EACCES
     // libcurl gives no errno if the socket's backlog is full.
@@ -110,7 +118,7 @@ struct TransferError {
       : SystemError.text(of: systemError)
     var reason = "cannot connect to \(path): \(cause)"
     if isDenied {
-      // Consul's own group can usually read the agent's tokens.
+      // Do not suggest joining Consul's own group, which can usually read the agent's tokens.
       reason +=
         "; the service needs a group just for the socket: see \"Consul's Unix socket\" in security.md"
     }
@@ -119,11 +127,13 @@ struct TransferError {
 
   private var isClientCertificateRejected: Bool {
     switch handshake {
-    // libcurl has this code for a wrong name, which takes precedence, and for one alert.
+    // `CURLE_PEER_FAILED_VERIFICATION` usually means a wrong server name, which is reported
+    // instead. But libcurl also returns that code for the alert that our certificate has expired.
     case .certificateRejected(let alert):
       code != CURLE_PEER_FAILED_VERIFICATION || alert == Self.certificateExpired
-    // The server closes with our request unread, and the resulting reset can overtake its alert.
-    // A node that dies at this very moment looks the same, but refuses the next connection.
+    // A server that rejects our certificate closes with our request unread, and the resulting reset
+    // can arrive before its alert. A node that dies at this moment looks the same, but only once:
+    // it refuses the next connection.
     case .certificateSent: isClosed || code == CURLE_SEND_ERROR || code == CURLE_RECV_ERROR
     default: false
     }
@@ -132,7 +142,8 @@ struct TransferError {
   private var tlsFault: OutboundFailure.TLSFault? {
     if handshake == .notTLS { return .notTLS }
     guard code == CURLE_PEER_FAILED_VERIFICATION else { return nil }
-    // libcurl has one code for all of these, and checks the name after OpenSSL has checked the chain.
+    // libcurl has one code for all of these faults. It checks the name after the chain, so if the
+    // chain has no error, the name is wrong.
     return switch verifyResult {
     case 0, 1: .wrongName
     case 2, 7, 18...21: .unknownIssuer

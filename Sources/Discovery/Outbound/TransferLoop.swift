@@ -12,19 +12,19 @@ final class TransferLoop {
 
   /// The most idle connections that are kept.
   static let connectionsMax = Prober.nodesMax + 1
-  /// The longest pause while libcurl cannot wait.
+  /// How long the loop sleeps at most when curl_multi_poll(3) fails.
   private static let pauseAfterFailure = Duration.milliseconds(100)
 
   private var multi: UnsafeMutableRawPointer
-  /// Any thread can use it to end the current or the next `turn`.
+  /// Lets any thread end the wait in the current or the next call of `turn`.
   let waker: Waker
-  /// By the address of the transfer's handle.
+  /// The running transfers, keyed by the address of their handles.
   private var running: [UInt: (query: Query, transfer: Transfer)] = [:]
-  /// The sockets of idle connections that are watched.
+  /// The idle connections that are watched, so that the loop can report when the server closes one.
   private var idle: [Query: (socket: Int32, server: String)] = [:]
   /// When each socket was opened. libcurl can limit the age of connections only from 7.80 on.
   private var openedAt: [Int32: MonotonicTime] = [:]
-  /// libcurl could not wait in the last iteration.
+  /// Whether the last call of curl_multi_poll(3) failed.
   private(set) var isFailing = false
 
   /// Calls curl_global_init(3), so create a loop before any other thread can do that.
@@ -36,8 +36,8 @@ final class TransferLoop {
 
   private static func makeMulti() -> UnsafeMutableRawPointer {
     guard let multi = unsafe curl_multi_init() else { fatalError("libcurl is out of memory") }
-    // By default libcurl keeps four for each running transfer: a fifth node would need a new
-    // connection for each probe.
+    // By default, libcurl keeps only four connections per running transfer, so a fifth node would
+    // need a new connection for each probe.
     let code = unsafe ccurl_multi_set_long(multi, CURLMOPT_MAXCONNECTS, connectionsMax)
     precondition(code == CURLM_OK, "libcurl refuses an option it was built with")
     return unsafe multi
@@ -53,7 +53,8 @@ final class TransferLoop {
   func start(_ request: OutboundRequest, for query: Query) {
     let transfer = Transfer(request)
     running[transfer.id] = (query, transfer)
-    // The request may reuse any connection to its server, and its response is not that one's end.
+    // Stop watching this server's idle connections. The request may reuse one, and the response
+    // would look like the end of that connection.
     idle = idle.filter { $0.value.server != request.server }
     let code = unsafe curl_multi_add_handle(multi, transfer.handle)
     precondition(code == CURLM_OK, "libcurl refuses a fresh handle")
@@ -91,9 +92,8 @@ final class TransferLoop {
   /// - Returns: the queries whose idle connection has become readable: it has ended, or is about
   ///   to.
   private func wait(_ timeout: Duration) -> [Query] {
-    // libcurl may have closed some of these sockets, which are dropped here. If a new socket has
-    // the same descriptor, the worst result is one early probe: nothing is read here, and a socket is
-    // watched once for each response.
+    // Drop the sockets that libcurl has closed. If a new socket has reused a descriptor, the worst
+    // result is one early probe: nothing is read here, and a watch ends at its first event.
     idle = idle.filter { fcntl($0.value.socket, F_GETFD) >= 0 }
     let watched = Array(idle)
     var sockets = watched.map {
@@ -142,7 +142,8 @@ final class TransferLoop {
         let opened = openedAt[socket] ?? .zero
         let isNeededNext = request.followedStatuses.contains(response.status)
         if let limit = request.connectionAgeMax, .now() - opened >= limit, !isNeededNext {
-          // libcurl finds it dead, and reconnects. From 8.22 on, it may first try one send on it.
+          // Retire the connection: libcurl will find it dead, and reconnect. From 8.22 on, libcurl
+          // may first try one send on it.
           shutdown(socket, Int32(SHUT_RDWR))
           idle = idle.filter { $0.value.socket != socket }
         } else if request.watchesConnection {
@@ -163,8 +164,8 @@ final class TransferLoop {
 
 /// Wakes a `TransferLoop`; does nothing once the loop is gone.
 final class Waker: Sendable {
-  /// The address of the multi handle, which exists as long as a thread holds the lock; 0 once there
-  /// is none.
+  /// The address of the loop's multi handle; 0 once the loop is gone. The handle stays valid while
+  /// a thread holds this lock.
   private let handle: Mutex<UInt>
 
   fileprivate init(_ handle: UInt) {

@@ -1,6 +1,10 @@
 import Sys
 
 /// The environment variables that the configuration reads. Tests can make their own.
+///
+/// This folder parses discovery's input. The settings are read with `Environment` and `URLParts`,
+/// and responses and the state file with `decodeJSON`. *Leftover syntax* is quotes or a `#` comment
+/// that ended up in a value, because no shell removed them.
 package struct Environment: Sendable {
   private let variables: [String: String]
 
@@ -23,7 +27,8 @@ package struct Environment: Sendable {
     names.compactMap { name in self[name].flatMap(leftoverSyntax).map { "\(name): \($0)" } }
   }
 
-  /// `error`, or its likely cause if it is about a variable with quotes or a comment left in it.
+  /// If `error` is about a variable with leftover syntax, returns an error that names this likely
+  /// cause. Otherwise returns `error`.
   func explained(_ error: DiscoveryError) -> DiscoveryError {
     for name in error.options {
       if let cause = self[name].flatMap(leftoverSyntax) {
@@ -35,8 +40,8 @@ package struct Environment: Sendable {
 
   /// The name of a file; nil if the variable is not set or empty.
   ///
-  /// - Throws: `.invalid` for a value of several lines: it may be a key where the name of its file
-  ///   belongs, and messages about files quote their names.
+  /// - Throws: `.invalid` for a value of several lines. Such a value may be a private key given in
+  ///   place of a path, and later messages would print it.
   func path(_ name: String) throws(DiscoveryError) -> String? {
     let value = self[name]
     if value?.utf8.contains(where: { $0 < 0x20 }) == true {
@@ -61,8 +66,8 @@ package struct Environment: Sendable {
   }
 }
 
-/// Names the shell syntax in a value, which `docker --env-file` and Kubernetes pass on literally;
-/// nil if there is none. The text never quotes the value.
+/// A message about quotes or a `#` comment in `value`; nil if there are none. `docker --env-file`
+/// and Kubernetes pass such shell syntax on literally. The message never includes the value.
 package func leftoverSyntax(in value: String) -> String? {
   let bytes = value.utf8
   if bytes.contains(UInt8(ascii: "\n")) { return nil }
@@ -73,7 +78,7 @@ package func leftoverSyntax(in value: String) -> String? {
   return hasComment ? "the # comment is part of the value: move it to its own line" : nil
 }
 
-/// Also systemd's limit for credentials.
+/// The largest file that `readFile` reads: 1 MiB, which is also systemd's limit for credentials.
 let textFileBytesMax = 1 << 20
 
 func readFile(_ path: String, option: String) throws(DiscoveryError) -> String {

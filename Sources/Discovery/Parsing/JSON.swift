@@ -4,15 +4,17 @@ import Sys
 /// Why a server's body could not be decoded.
 enum JSONError: Error {
   case nestedTooDeep
-  /// It is no JSON, or has a number that no server sends.
+  /// The body is not JSON, or has a number that is too long.
   case invalid
-  /// It is JSON of another kind.
+  /// The body is JSON, but does not have the expected structure.
   case unexpected
 }
 
-/// Decodes a body that a server has sent. No other function here may use Foundation's decoder: some
-/// bodies would end the process in it, or keep it busy for minutes. In strings, non-ASCII characters
-/// become `?`, except for `isPlainLetter` in a string that is short enough to be a name.
+/// Decodes untrusted JSON. Always use this instead of calling Foundation's decoder, which some
+/// bodies would crash or keep busy for minutes.
+///
+/// Non-ASCII characters in strings become `?`. A string of up to `nameBytesMax` bytes keeps the
+/// letters that `isPlainLetter` accepts.
 func decodeJSON<Value: Decodable>(_ body: [UInt8]) throws(JSONError) -> Value {
   let body = try JSONLimits.check(body)
   do {
@@ -25,19 +27,20 @@ func decodeJSON<Value: Decodable>(_ body: [UInt8]) throws(JSONError) -> Value {
 }
 
 enum JSONLimits {
-  /// Deeper bodies are refused; Consul's own have a depth of 6.
+  /// The deepest nesting that is accepted. Consul's responses have a depth of 6.
   static let nestingMax = 32
-  /// Longer numbers are refused. The longest of Consul's has 20 digits.
+  /// The longest number that is accepted. Consul's longest has 20 digits.
   static let numberBytesMax = 64
-  /// Longer strings are reduced to ASCII, which compares and hashes without normalisation.
+  /// The longest string that may keep non-ASCII letters. Longer strings are reduced to ASCII, which
+  /// Swift compares and hashes without Unicode normalisation.
   static let nameBytesMax = 256
 
-  /// Refuses what Foundation's decoder cannot take: brackets that are nested too deep, and numbers
-  /// of hundreds of digits. Bodies in UTF-16 could hide both. They have null bytes, and JSON in
-  /// UTF-8 has none (RFC 8259 §7).
+  /// Rejects what Foundation's decoder cannot handle: deep nesting, and numbers of hundreds of
+  /// digits. It also rejects null bytes, because a UTF-16 body could hide both from this check.
+  /// JSON in UTF-8 has no null bytes (RFC 8259 §7).
   ///
-  /// - Returns: the body with its strings filtered. Comparing strings with thousands of combining
-  ///   marks would take Swift minutes.
+  /// - Returns: the body with non-ASCII characters replaced, as `decodeJSON` describes. Otherwise
+  ///   Swift could take minutes to compare strings with thousands of combining marks.
   fileprivate static func check(_ body: [UInt8]) throws(JSONError) -> [UInt8] {
     guard !body.contains(0) else { throw .invalid }
     var result: [UInt8] = []
@@ -82,7 +85,8 @@ enum JSONLimits {
       result += plain
       text = text[plain.endIndex...]
       guard let first = text.first else { break }
-      // A two-byte escape, unless it is one of the following.
+      // Assume a two-byte escape such as `\n`. The branches below handle `\uXXXX` and non-ASCII
+      // characters.
       var character = text.prefix(2)
       var codePoint = UInt32(first)
       if text.starts(with: "\\u".utf8) {

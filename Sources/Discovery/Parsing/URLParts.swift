@@ -4,10 +4,10 @@ import Sys
 /// A URL split at `://` and at the path. Unlike `URLComponents`, it accepts `host:port` alone and a
 /// template's placeholders, and rewrites nothing.
 struct URLParts {
-  /// In lower case; nil without `://`.
+  /// The scheme in lower case; nil if the text has no `://`.
   let scheme: String?
   let authority: Substring
-  /// With any query and fragment, and without slashes at the end.
+  /// The path, including any query and fragment, without trailing slashes.
   private(set) var path: Substring
 
   init(_ text: String) {

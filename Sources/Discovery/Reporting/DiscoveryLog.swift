@@ -2,10 +2,11 @@ import Sys
 import Telemetry
 
 /// Discovery's log, rate-limited because nodes can flap. Infos, warnings and changes of the target
-/// each have a limiter, so that one kind cannot hide another. A line after a gap has the number of
-/// suppressed ones in `left_out`.
+/// each have a limiter, so that one kind cannot hide another. After lines were suppressed, the next
+/// line gives their number in `left_out`.
 final class DiscoveryLog {
-  /// Enough for a start and several failovers of the largest cluster. After that: one a second.
+  /// How many lines of each kind may be written at once: enough for a start and several failovers
+  /// of the largest cluster. After that, the limit is one line a second.
   static let burst = 200
 
   private let log: Log
@@ -15,7 +16,8 @@ final class DiscoveryLog {
   private var changes = LogLimiter(burst: burst, interval: .seconds(1))
   /// Lines of all kinds that were suppressed since the last written one.
   private var suppressed = 0
-  /// When the limiters have refilled. A line suppressed later begins a new flood, with a notice.
+  /// When the limiters will be full again. If a line is suppressed after this time, the warning
+  /// about rate limiting is logged again.
   private var floodEnd = MonotonicTime.zero
   /// The newest change of the target, if it was suppressed.
   private var lastChange: (event: Event, message: Log.Message, metadata: Log.Metadata)?
@@ -42,8 +44,8 @@ final class DiscoveryLog {
     write(.error, event, message, metadata, \.warnings)
   }
 
-  /// Logs a change of the target. If it is suppressed and no other follows, `catchUp` writes it, so
-  /// that the last line about the target is true.
+  /// Logs a change of the target. If the line is suppressed and no newer change follows, `catchUp`
+  /// writes it later, so that the log's last line about the target is true.
   func change(_ event: Event, _ message: Log.Message, metadata: Log.Metadata = [:]) {
     let isWritten = write(.warning, event, message, metadata, \.changes)
     lastChange = isWritten ? nil : (event, message, metadata)

@@ -7,11 +7,11 @@ import Telemetry
 /// them.
 final class DiscoveryMetrics: Sendable {
   struct Values {
-    /// By source and result.
+    /// Request counts, by the labels `source` and `result`.
     var requests: [DiscoveryStatus.Source: [String: UInt64]] = [:]
     /// How long completed requests took, by source.
     var durations: [DiscoveryStatus.Source: DurationHistogram] = [:]
-    /// The key is true for lookups that succeeded.
+    /// DNS lookup counts, keyed by whether the lookup succeeded.
     var lookups: [Bool: UInt64] = [:]
     var changes: UInt64 = 0
     var suspicions: UInt64 = 0
@@ -27,7 +27,8 @@ final class DiscoveryMetrics: Sendable {
     var certificates: [(node: String, certificate: NodeCertificate)] = []
   }
 
-  /// The size of a scrape is limited. Of each role, the certificates that expire first are exported.
+  /// The most certificates that are exported for each role (leaf or CA), to limit the size of a
+  /// scrape. Those that expire first are chosen.
   private static let certificatesMax = 32
 
   private let values = Mutex(Values())
@@ -124,7 +125,8 @@ final class DiscoveryMetrics: Sendable {
     }
   }
 
-  /// They are not among `tls_certificate_*`, whose alert would page long before a node's renewal is due.
+  /// The metrics of the nodes' certificates. They are separate from `tls_certificate_*`, whose
+  /// alert would page long before a node's renewal is due.
   private func certificateFamilies(_ values: Values) -> [MetricFamily] {
     let sorted = values.certificates.sorted { $0.certificate.notAfter < $1.certificate.notAfter }
     let selected = NodeCertificate.Role.allCases.flatMap { role in

@@ -15,7 +15,8 @@ struct Explanation {
     return causes.isEmpty ? "no response from \(source.peer)" : causes.joined(separator: "; ")
   }
 
-  /// Health's `last_error`: the source's own error, or what keeps a node from being used.
+  /// The `last_error` of the health response: the member source's error, or why a node cannot be
+  /// used. Nil if there is neither.
   var lastError: String? {
     if let error = health.error { return error }
     if let target = decision.target?.node {

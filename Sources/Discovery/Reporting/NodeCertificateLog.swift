@@ -6,14 +6,16 @@ import Telemetry
 /// share the certificate, and however often they leave and return.
 struct NodeCertificateLog {
   private let log: DiscoveryLog
-  /// The certificates that are past `.farOff`. Each stays here until it has expired and no node has it.
+  /// The last stage of each certificate that is close to expiry. An entry is dropped once the
+  /// certificate has expired and no node has it.
   private var stages: [NodeCertificate: NodeCertificate.Stage] = [:]
 
   init(_ log: DiscoveryLog) {
     self.log = log
   }
 
-  /// If the clock was ahead and is set back, the warnings come again at their time.
+  /// Warns of each certificate that has reached a later stage. If the clock is set back, the stage
+  /// goes back too, so the warning is repeated when it is really due.
   ///
   /// - Parameter now: Unix time.
   mutating func review(_ nodes: [NodeReport], at now: Int64) {

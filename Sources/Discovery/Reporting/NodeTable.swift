@@ -10,7 +10,7 @@ package struct NodeTable: Equatable, Sendable {
     package let name: String
     /// `host:port`, or `-` if there is no usable address.
     package let address: String
-    /// The node's role by Consul's tags and checks, by its own response, or both.
+    /// The node's role according to Consul, according to its probe, or both.
     package let role: String
     /// How many of Consul's checks pass, or the names of those that do not.
     package let checks: String
@@ -20,7 +20,7 @@ package struct NodeTable: Equatable, Sendable {
     package let isChosen: Bool
   }
 
-  /// In the order of Consul's response, or of `--vault-addr`.
+  /// The nodes, in the order of Consul's response or of `--vault-addr`.
   package let rows: [Row]
   /// Where clients would be sent; nil if nowhere.
   package let node: ActiveNode?
@@ -28,9 +28,10 @@ package struct NodeTable: Equatable, Sendable {
   let endpoint: NodeEndpoint?
   /// Why there is no target; nil if there is one.
   package let reason: String?
-  /// The faults of the source and of the nodes; empty if there is a target.
+  /// The faults of the member source and of the nodes; empty if there is a target.
   package let faults: Set<DiscoveryFault>
-  /// The check that `--checkid` names, if it marks the active node and no instance has it.
+  /// The ID in `--checkid`, if that check should mark the active node but no instance has it;
+  /// otherwise nil.
   package let missingCheck: String?
   /// The names of the nodes that are excluded because Consul has them in maintenance.
   package let nodesInMaintenance: [String]
@@ -42,18 +43,18 @@ package struct NodeTable: Equatable, Sendable {
   package let clusters: [String]
   /// The target's address in Consul.
   package let registeredAddress: SocketAddress?
-  /// By the name of a probed node: its host, if that resolves only to loopback here, and no other
-  /// address of this host is known for it.
+  /// The host names that resolve only to loopback addresses here, keyed by the probed node's name.
+  /// `localhost` is left out, and so is a node for which another local address is known.
   package let loopbackHosts: [String: String]
 
-  /// What is wrong although there may be a target, with the remedy.
+  /// The problems to report, with their remedies. There can be some even if there is a target.
   package var warnings: [String] {
     var warnings = status.warnings.map { "\($0.text); \($0.remedy)" }
     if node != nil, let error = status.lastError { warnings.insert(error, at: 0) }
     return warnings
   }
 
-  /// As `https://host:port`.
+  /// The target's URL, such as `https://host:port`; nil without a target.
   package var target: String? { node?.target.origin }
 }
 

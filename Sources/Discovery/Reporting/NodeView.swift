@@ -1,16 +1,22 @@
 import Redirect
 
 /// One node as operators see it: in health, on the status page, in the log and in `--print-target`.
+///
+/// This folder describes discovery's results, and never chooses the target. In the daemon,
+/// `Publisher` uses it for the status, the log and the metrics. The one-shot commands call
+/// `discoverNodes`, and get a `NodeTable`. The *registry* is Consul, and an *entry* is one instance
+/// that Consul lists.
 struct NodeView {
   let name: String
   /// `host:port`; nil if there is no usable address.
   let address: String?
-  /// The registry's view; nil if it does not list the node, or there is none.
+  /// What the registry says about the node; nil if the node is not listed, or there is no registry.
   let entry: MemberList.Entry?
-  /// Nil for an entry that is no member.
+  /// The node as selection sees it; nil if the entry has no usable target of its own.
   let node: Node?
   let rejection: Rejection?
-  /// What keeps clients from its target, whichever node responds there.
+  /// Why clients may not be sent to this node's target, whichever node responds there; nil if they
+  /// may.
   private let targetRejection: Rejection?
 
   /// What the node reports if it is probed, else what the registry says.
@@ -23,15 +29,16 @@ struct NodeView {
       certificates: node?.watchedCertificates ?? [])
   }
 
-  /// The first cause for which it would get no client as the leader.
+  /// Why this node would get no clients even as the leader; nil if it would get them.
   ///
-  /// This is a forecast for the gauge `excluded_nodes` and the diagnosis, and changes no selection.
-  /// The alerts do not count such a node. Instances that merely share a target are not excluded,
-  /// nor is a node in maintenance, which the alerts leave out as `critical`.
+  /// This is a forecast for the gauge `excluded_nodes` and the diagnosis, and does not affect
+  /// selection. The alerts do not count an excluded node as usable. Sharing a target with another
+  /// instance is no exclusion. Nor is maintenance, since the alerts already leave out `critical`
+  /// nodes.
   ///
-  /// The diagnosis warns of a standby only for its address. Healthy sites have a missing tag for a
-  /// secondary cluster and a missing check for a second registration, and another cluster has its
-  /// own warning.
+  /// The diagnosis warns of an excluded standby only if the cause is its address. At a healthy
+  /// site, a secondary cluster may lack a tag, and a second registration may lack a check. Another
+  /// cluster has its own warning.
   private func exclusion(areProbesOn: Bool) -> NodeExclusion? {
     if let tag = entry?.missingTag { return .missingTag(tag) }
     if let targetRejection {
@@ -42,10 +49,11 @@ struct NodeView {
       default: break
       }
     }
-    // Probes find a leader that Consul does not mark.
+    // The remaining causes apply only without probes, which find a leader even if Consul does not
+    // mark it.
     guard !areProbesOn, let entry else { return nil }
     if let id = entry.missingCheck { return .missingCheck(id) }
-    // A role is unknown only where the tag decides.
+    // The role is `.unknown` only if tags mark the active node, and this instance has no role tag.
     if entry.role == .unknown, entry.lacksVaultsOwnCheck { return .missingRegistration }
     return nil
   }

@@ -2,11 +2,13 @@ import Redirect
 package import Sys
 package import Telemetry
 
-/// How often a seed that shows no serving node is sampled. Other clients take turns at a load
-/// balancer too, so with half of its nodes sealed, one series in 64 reaches only those.
+/// The most series of probes that a seed gets while it shows no serving node. A seed may be a load
+/// balancer that other clients use too. If half of its nodes are sealed, one series of six probes
+/// in 64 reaches only sealed nodes.
 private let sampleSeriesMax = 5
 
-/// Runs discovery until everything has responded or failed once, or `timeLimit` is over.
+/// Runs one round of discovery: until each query, lookup and probe has succeeded or failed, or
+/// `timeLimit` is over.
 package func discoverNodes(
   _ configuration: DiscoveryConfiguration, log: Log, timeLimit: Duration = .seconds(15),
   time: TimeSource = .system

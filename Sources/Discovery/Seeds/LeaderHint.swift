@@ -4,19 +4,20 @@ import Sys
 /// What one node says about its leader. It is only a hint: a standby names a dead leader until a
 /// successor is elected, and the address is whatever the leader has as `api_addr`.
 struct LeaderHint: Equatable {
-  /// Nil if it names none that can be used.
+  /// The leader's URL; nil if the node names no usable leader.
   private(set) var leader: RedirectTarget?
   /// What the operator has to fix.
   private(set) var problem: String?
   private(set) var fault: DiscoveryFault?
   /// The address is blank, as during an election.
   private(set) var isBlank = false
-  /// The node is the leader itself, as one without high availability is.
+  /// Whether the responding node is itself the leader. A node without high availability always is.
   private(set) var isSelf = false
 
   init(_ result: OutboundResult, from node: RedirectTarget, requiresHTTPS: Bool) {
     guard let report = LeaderReport(result) else {
-      // Probes report a node that fails, or has just been sealed (503).
+      // A failed request or a 503 (just sealed) sets no `problem`, because the health probes report
+      // those.
       guard case .success(let response) = result, response.status != 503 else { return }
       let details = response.errorText.map { ": \($0)" } ?? ""
       let cause = response.rateLimitText ?? "status \(response.status)\(details)"
@@ -68,7 +69,7 @@ struct LeaderHint: Equatable {
     return "https never leads to http: \(remedy)"
   }
 
-  /// For a leader's address that looks like a load balancer's.
+  /// The remedy for a leader's address that looks like a load balancer's.
   static let fix =
     "api_addr must be each node's own address; first set Vault's OIDC issuer, which defaults to it"
 }

@@ -3,21 +3,23 @@ import Sys
 
 /// A URL that a node has named as its leader.
 ///
-/// If the active node and a standby take turns to respond at this URL, it is a load balancer's.
-/// Each such turn is an alternation.
+/// If the active node and a standby take turns responding at this URL, the URL is a load
+/// balancer's. An *alternation* is one such turn: the active node responds here, and then a standby
+/// responds here and names this URL as leader.
 struct PastLeader {
-  /// How long an alternation counts. A URL that is excluded is not probed, so only time can clear it.
+  /// How long an alternation counts. An excluded URL is not probed, so its alternations must expire
+  /// for the exclusion to end.
   static let evidenceTime = Duration.seconds(120)
-  /// A real node that steps down can alternate once or twice.
+  /// This many alternations mark a load balancer. A real node that steps down can cause one or two.
   private static let alternationsMin = 3
 
   let url: RedirectTarget
-  /// When it was last named, or responded.
+  /// When a node last named this URL as leader, or Vault last responded at this URL.
   var seenAt: MonotonicTime
   private(set) var clusterID: String?
   private(set) var hasStandby = false
   private var wasActive = false
-  /// When a standby responded right after the active node, while this URL stayed the leader's.
+  /// The times of the latest alternations.
   private var alternations: [MonotonicTime] = []
 
   init(_ url: RedirectTarget, now: MonotonicTime) {
@@ -32,7 +34,7 @@ struct PastLeader {
     alternations.removeAll { now - $0 >= Self.evidenceTime }
   }
 
-  /// Its own response to `/v1/sys/leader`.
+  /// Records this URL's response to `/v1/sys/leader`.
   mutating func record(_ hint: LeaderHint, now: MonotonicTime) {
     if hint.leader != url {
       if !isBalancer { alternations = [] }
@@ -42,10 +44,11 @@ struct PastLeader {
     wasActive = hint.isSelf
   }
 
-  /// Its own response to `/v1/sys/health`.
+  /// Records this URL's response to `/v1/sys/health`.
   mutating func record(_ report: HealthReport) {
     if report.state == .active { wasActive = true }
-    // After it has lost its storage, a former leader names itself until its lock expires.
+    // A leader that has lost its storage responds with 500, and then names itself as leader until
+    // its lock expires. That must not count as an alternation.
     if case .internalError = report.state { wasActive = false }
     guard let id = report.clusterID else { return }
     if clusterID != nil, clusterID != id { hasStandby = false }
@@ -54,7 +57,7 @@ struct PastLeader {
 
   mutating func forgetAlternations() { alternations = [] }
 
-  /// Whether `SeedSource` lists the same member for both.
+  /// Whether `SeedSource` would build the same member from `other` as from this value.
   func isEquivalent(to other: PastLeader) -> Bool {
     url == other.url && clusterID == other.clusterID && hasStandby == other.hasStandby
       && isBalancer == other.isBalancer

@@ -1,17 +1,27 @@
 import Redirect
 import Sys
 
-/// `--vault-seed`: the members are the seeds, and the nodes that members have named as leader. Only
-/// the latter can become the target. Past leaders stay members, so every seed can be replaced.
+/// The member source for `--vault-seed`, which `Inventory` calls. This folder learns the nodes from
+/// their responses to `/v1/sys/leader`.
 ///
-/// Standbys that never led are unknown. A leader's address is excluded while it looks like a load
-/// balancer's: its name has several addresses, or `PastLeader.isBalancer`, whose count SIGHUP
-/// resets. A load balancer that routes only to the active node looks like a node. An http leader is
-/// refused if the seed is https, with `-S`, or on a TLS port without `--allow-downgrade`.
+/// - A *hint* is what one node says about its leader.
+/// - A *past leader* is a URL that a hint has named, including the current leader's.
+///
+/// The members are the seeds and the past leaders, so other standbys are unknown. Only a past
+/// leader can become the target. Past leaders are asked for hints too, so discovery survives the
+/// replacement of every seed.
+///
+/// A leader's URL is excluded while it looks like a load balancer's: its name has several
+/// addresses, or `PastLeader.isBalancer` is true, which SIGHUP resets. A load balancer that routes
+/// only to the active node goes unnoticed.
+///
+/// An http leader is rejected if an https node names it. Without `--target-template`, it is also
+/// rejected if `--https` is set, or if the redirector serves TLS without `--allow-downgrade`.
 struct SeedSource: MemberSource {
   static let leadersMax = 16
-  /// A past leader is forgotten if it has not responded for this time, while others do. That of
-  /// another cluster is forgotten if no seed has named it for this time.
+  /// A past leader is forgotten once it has neither responded nor been named for this long,
+  /// provided that some node still names a leader. Responses from another cluster's past leaders do
+  /// not count.
   static let memory = Duration.seconds(600)
 
   private let settings: NodeURLs
@@ -38,7 +48,8 @@ struct SeedSource: MemberSource {
   func isComplete(_ dns: DNSCache) -> Bool { true }
 
   func seedAddresses(_ dns: DNSCache) -> [SocketAddress] {
-    // This host's own name has all of its addresses, and so singles out none.
+    // Skip this host's own name: it resolves to every local address, so it does not show which
+    // address Vault uses.
     settings.addresses.map(\.target).filter { !dns[$0.host].isOwn }.flatMap { url in
       let hosts = url.isNumeric ? [url.host] : dns[url.host].onePerNode.map(\.address.host)
       return hosts.compactMap { SocketAddress(numeric: $0, port: url.port) }
@@ -91,7 +102,7 @@ struct SeedSource: MemberSource {
 
   private func index(of url: RedirectTarget) -> Int? { known.firstIndex { $0.url == url } }
 
-  /// Whether it is a past leader of another cluster than the target's.
+  /// Whether `url` is a past leader whose cluster ID differs from the target's.
   private func isForeignLeader(_ url: RedirectTarget) -> Bool {
     func cluster(of url: RedirectTarget?) -> String? { known.first { $0.url == url }?.clusterID }
     guard let own = cluster(of: current?.target), let other = cluster(of: url) else { return false }
@@ -135,7 +146,8 @@ struct SeedSource: MemberSource {
 
     var list = MemberList(members: members)
     if let problem = named.compactMap({ balancerProblem(of: $0, dns) }).first {
-      // A member's reason is repeated in many places, so only the warning has the remedy.
+      // Only this warning includes the remedy, because a member's rejection reason is shown in many
+      // places.
       list.warning = "\(problem): \(LeaderHint.fix)"
     } else {
       list.warning = hints.compactMap(\.problem).min()
@@ -176,7 +188,7 @@ struct SeedSource: MemberSource {
     return members
   }
 
-  /// Nil unless the leader's address looks like a load balancer's.
+  /// Why the leader's address looks like a load balancer's; nil if it does not.
   private func balancerProblem(of leader: PastLeader, _ dns: DNSCache) -> String? {
     let url = leader.url
     if leader.isBalancer {

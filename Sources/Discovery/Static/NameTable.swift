@@ -4,21 +4,24 @@ import Sys
 /// Turns URLs into members. A name with several addresses (a headless service, Consul's DNS) stands
 /// for a node at each address, and any other name for one node.
 ///
-/// This host's own name is one node even with several addresses; see `OwnAddresses`. After a failed
-/// lookup, a name's known addresses stay in use, but introduce no cluster. Link-local addresses are
-/// ignored if the name has others. For an IP address, a template's `{node}` comes from reverse DNS,
-/// which must be trustworthy and return exactly one name.
+/// - This host's own name is one node even with several addresses; see `OwnAddresses`.
+/// - After a failed lookup, a name's known addresses are still probed, but discovery accepts no new
+///   cluster from them.
+/// - Link-local addresses are ignored if the name has others.
+/// - For an IP address, a template's `{node}` comes from reverse DNS, which must be trustworthy and
+///   return exactly one name.
 struct NameTable {
   let urls: [RedirectTarget]
   let template: TargetTemplate?
   let dns: DNSCache
 
-  /// The names to resolve. An address needs a lookup only for its name.
+  /// The hosts to look up. An IP address is included only if the template needs its name from
+  /// reverse DNS.
   var hosts: [String] { urls.filter(needsLookup).map(\.host) }
   var isComplete: Bool { hosts.allSatisfy { dns[$0].isComplete } }
 
-  /// The known addresses still work here after a failed lookup, but clients resolve the name
-  /// themselves.
+  /// A warning if a lookup has failed. Discovery keeps using the known addresses, but clients must
+  /// resolve the name themselves.
   var warning: String? {
     hosts.lazy.compactMap { dns[$0].failure }.first.map {
       sanitized("clients may not be able to resolve \($0)")
@@ -29,10 +32,11 @@ struct NameTable {
     !url.isNumeric || template?.usesNode == true
   }
 
-  /// The URLs take turns: only the first members are probed, and a name with many addresses must
-  /// not displace the others.
+  /// The members of all URLs, interleaved: each URL's first member, then each URL's second, and so
+  /// on. Only the first members are probed, so a name with many addresses must not displace the
+  /// other URLs.
   var members: [Member] {
-    // Two names can lead to one node. It is always found through the first of them.
+    // If two URLs lead to one node, the node is listed under the first URL.
     var all: [Member] = []
     let lists = urls.map { url in
       let start = all.count
@@ -73,8 +77,8 @@ struct NameTable {
     !dns[url.host].current.isEmpty && !isTakenOver(url)
   }
 
-  /// If the name of the current target has come to stand for several nodes, clients must reach this
-  /// one by its address.
+  /// Updates the target's member if its name has become a shared name. Clients must then be sent to
+  /// the node's IP address. Otherwise returns `old`.
   func renewed(_ old: Member) -> Member {
     guard let endpoint = old.knownEndpoint, let ip = endpoint.addresses.first,
       let address = SocketAddress(numeric: ip, port: 0),
@@ -87,8 +91,9 @@ struct NameTable {
     return member(at: found, url: endpoint.target) ?? old
   }
 
-  /// The name has no address any more, and its last ones now belong to another name, as when a pod
-  /// is gone. Otherwise clients of the node there would be sent to a name that does not exist.
+  /// Whether the URL's name no longer resolves, and its last addresses now belong to other listed
+  /// names, as when a pod is gone. The name then counts as unresolved, or the clients of the node
+  /// at those addresses would be sent to a name that does not exist.
   private func isTakenOver(_ url: RedirectTarget) -> Bool {
     guard dns[url.host].failure != nil else { return false }
     let namesOnPort = urls.filter { $0.port == url.port }.map { dns[$0.host] }
@@ -123,8 +128,9 @@ struct NameTable {
     return Member(ActiveNode(target: filled, name: target.origin), endpoint)
   }
 
-  /// Of two nodes with one target, clients can reach only the first. The second is shown with its
-  /// own address and the reason.
+  /// Returns `member` unchanged, unless one of `others` has the same target. Clients can reach only
+  /// the first node with a target, so `member` is then excluded, and listed under its own address.
+  /// Nil if that address is unknown or is taken too.
   static func distinct(_ member: Member, from others: [Member]) -> Member? {
     guard let first = others.first(where: { $0.target == member.target }) else { return member }
     guard let target = member.knownEndpoint?.peer else { return nil }

@@ -1,7 +1,11 @@
 package import Redirect
 import Sys
 
-/// `--vault-addr`: the members are URLs that the operator has listed.
+/// The member source for `--vault-addr`, which `Inventory` calls. The members are the nodes at the
+/// URLs that the operator has listed.
+///
+/// This folder parses those URLs (`VaultAddress`), and turns them into members (`NameTable`).
+/// `SeedSource` uses both types too. A *shared name* has a separate node at each of its addresses.
 struct StaticSource: MemberSource {
   let settings: NodeURLs
 
@@ -18,9 +22,10 @@ struct StaticSource: MemberSource {
     return member
   }
 
-  /// A node whose own address is not among the URLs was found through a shared name. It must be
-  /// probed under that name again, or it looks like another host once the name resolves. The state
-  /// file lacks the name, so this works only if a single one has the node's scheme and port.
+  /// Gives the saved target back the shared name through which it was found, if its IP address is
+  /// not among the URLs. Otherwise the node would look like another host once the name resolves.
+  /// The state file lacks the name, so this works only if exactly one configured name has the
+  /// node's scheme and port.
   func restored(_ saved: Member) -> Member {
     let urls = settings.addresses.map(\.target)
     guard let own = URLParts(saved.node.name).origin, own.isNumeric, !urls.contains(own) else {
@@ -42,9 +47,9 @@ struct StaticSource: MemberSource {
 
 /// The settings of `--vault-addr` and of `--vault-seed`.
 package struct NodeURLs: Sendable {
-  /// At least one, and none twice.
+  /// The URLs: at least one, without duplicates.
   package var addresses: [VaultAddress]
-  /// The URL that clients are sent to; nil: the one at which the node is probed.
+  /// `--target-template`. If nil, clients are sent to the URL at which the node is probed.
   package var template: TargetTemplate?
   package var probes: ProbeSettings
 
