@@ -111,8 +111,8 @@ package struct ConsulSettings: Sendable {
   package var wait: Duration
   /// `--verify-target`; nil if Consul's catalog is trusted without a probe.
   package var verification: ProbeSettings?
-  /// Caps the back-off, and the timeout of a query to Consul's leader. Such a query hangs while
-  /// Consul has no leader.
+  /// Caps the back-off, and the timeout of a query to Consul's leader. Such a query takes seconds
+  /// to fail while Consul has no leader.
   var retryTimeMax = Backoff.limit
 
   /// - Throws: `.invalid`, naming `--service` if its length is wrong, or `--verify-target` if

@@ -337,7 +337,8 @@ struct ConsulWatch {
   }
 
   /// Makes a read of the token file and a query due at once, without back-off. The caller cancels
-  /// the open query, and the next query inherits its deadline (see `ResponseDeadline`).
+  /// the open query, and the next query inherits its deadline if it goes to the same agent (see
+  /// `ResponseDeadline`).
   mutating func reload(now: MonotonicTime) {
     requestToken()
     backoff.succeed()

@@ -47,7 +47,7 @@ package struct OutboundFiles: Sendable {
   private var consulUsesTLS: Bool { consul?.endpoints.contains(where: \.usesTLS) ?? false }
 
   /// The certificates whose expiry is watched: our client certificates, and the CA that expires
-  /// last in each set of trusted CAs. It reads no file.
+  /// last in each configured set of CAs that verifies a server. It reads no file.
   package var expiring: [Expiring] {
     let consul = consulUsesTLS ? consul?.security : nil
     let clients = [nodes, consul].flatMap { $0?.expiringClient ?? [] }

@@ -96,8 +96,8 @@ struct OutboundResponse: Sendable {
   /// The header fields, by lower-case name. If a field is repeated, the last value counts.
   var fields: [String: String] = [:]
   var body: [UInt8] = []
-  /// The node's certificates. Nil unless this request opened the connection, and verified the
-  /// chain.
+  /// The node's certificates. Nil for Consul, and unless this request opened the connection and
+  /// verified the chain.
   var certificates: [NodeCertificate]?
 }
 

@@ -12,7 +12,7 @@ package struct OutboundSecurity: Hashable, Sendable {
   private var clientVariables: [String] = []
   /// The name to request (SNI) and to verify, if it is not the URL's host.
   package var serverName: String?
-  /// Whether to verify the server's certificate. Discovery skips verification only if the operator
+  /// Whether to verify the server's certificate. The daemon skips verification only if the operator
   /// asks for that.
   package var verifies = true
   /// Warnings about the files, found at startup.

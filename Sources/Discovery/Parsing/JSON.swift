@@ -4,14 +4,14 @@ import Sys
 /// Why a server's body could not be decoded.
 enum JSONError: Error {
   case nestedTooDeep
-  /// The body is not JSON, or has a number that is too long.
+  /// The body is not JSON, or has an invalid value, such as a number that is too long.
   case invalid
   /// The body is JSON, but does not have the expected structure.
   case unexpected
 }
 
-/// Decodes untrusted JSON. Always use this instead of calling Foundation's decoder, which some
-/// bodies would crash or keep busy for minutes.
+/// Decodes untrusted JSON. Code in this module must not call Foundation's decoder directly, because
+/// some bodies would crash that decoder or keep it busy for minutes.
 ///
 /// Non-ASCII characters in strings become `?`. A string of up to `nameBytesMax` bytes keeps the
 /// letters that `isPlainLetter` accepts.

@@ -29,7 +29,7 @@ struct NodeView {
       certificates: node?.watchedCertificates ?? [])
   }
 
-  /// Why this node would get no clients even as the leader; nil if it would get them.
+  /// Why this node would get no clients even as the leader; nil if no such cause is known.
   ///
   /// This is a forecast for the gauge `excluded_nodes` and the diagnosis, and does not affect
   /// selection. The alerts do not count an excluded node as usable. Sharing a target with another

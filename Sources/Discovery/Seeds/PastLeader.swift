@@ -7,8 +7,8 @@ import Sys
 /// balancer's. An *alternation* is one such turn: the active node responds here, and then a standby
 /// responds here and names this URL as leader.
 struct PastLeader {
-  /// How long an alternation counts. An excluded URL is not probed, so its alternations must expire
-  /// for the exclusion to end.
+  /// How long an alternation counts. An excluded URL is not probed unless it is also a seed, so its
+  /// alternations must expire for the exclusion to end.
   static let evidenceTime = Duration.seconds(120)
   /// This many alternations mark a load balancer. A real node that steps down can cause one or two.
   private static let alternationsMin = 3

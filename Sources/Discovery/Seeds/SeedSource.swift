@@ -19,9 +19,9 @@ import Sys
 /// rejected if `--https` is set, or if the redirector serves TLS without `--allow-downgrade`.
 struct SeedSource: MemberSource {
   static let leadersMax = 16
-  /// A past leader is forgotten once it has neither responded nor been named for this long,
-  /// provided that some node still names a leader. Responses from another cluster's past leaders do
-  /// not count.
+  /// A past leader other than the target is forgotten once it has neither responded nor been named
+  /// for this long, provided that some node still names a leader. Responses from another cluster's
+  /// past leaders do not count.
   static let memory = Duration.seconds(600)
 
   private let settings: NodeURLs
