@@ -4,8 +4,8 @@
 struct Backoff {
   private static let base = Duration.milliseconds(250)
   static let limit = Duration.seconds(15)
-  /// The limit for an agent that refuses connections. Such an agent is probably restarting, and a
-  /// retry costs it nothing.
+  /// The longest wait if the Consul agent refuses connections. Such an agent is probably
+  /// restarting, and a retry costs it nothing.
   static let refusedLimit = Duration.seconds(2)
 
   private var failures = 0

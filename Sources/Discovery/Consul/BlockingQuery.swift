@@ -30,7 +30,8 @@ struct ConsulFreshness: Equatable, Sendable {
     }
   }
 
-  /// The server has no leader, or has not heard from it for more than `lastContactMax`.
+  /// Whether the Consul server has no leader, or has not heard from its leader for more than
+  /// `lastContactMax`.
   var isOld: Bool {
     if knowsLeader == false { return true }
     guard let lastContact else { return false }
@@ -45,7 +46,7 @@ struct ConsulFreshness: Equatable, Sendable {
 
 /// The index for the next query to Consul (Consul's documentation, "Blocking Queries").
 struct BlockingQuery {
-  /// The index to block on. Nil: send none, and Consul responds at once.
+  /// The index to block on. If nil, the query has no index, and Consul responds at once.
   private(set) var index: UInt64?
   /// The index of the last response. `reset` keeps it.
   private var last: UInt64?
@@ -59,8 +60,8 @@ struct BlockingQuery {
 
   /// Updates the index from the `X-Consul-Index` of a response.
   ///
-  /// - Returns: whether the next query can block. If it cannot, since the index is missing or not a
-  ///   number, the next query has to wait for the poll interval.
+  /// - Returns: whether the next query can block. False if the index is missing or not a number.
+  ///   The next query must then wait for the poll interval.
   mutating func receive(_ field: String?) -> Bool {
     guard let field, field.utf8.allSatisfy({ (0x30...0x39).contains($0) }), let next = UInt64(field)
     else {

@@ -5,12 +5,13 @@ extension MemberList {
   /// Builds the list from one response of Consul. So that all redirectors agree, the members are
   /// sorted by `Liveness`, then active ones first, then newest registration first, then by name.
   ///
-  /// Two passing `active` entries are no error: they are normal after a failover
-  /// (hashicorp/vault#18061).
+  /// Two healthy instances with the tag `active` are not an error, because that is normal after a
+  /// failover (hashicorp/vault#18061).
   ///
-  /// The catalog is not checked against `/v1/agent/members`, although for 50 s a restored Consul
-  /// still lists the original cluster's nodes. An agent sees only its own network segment, so that
-  /// check could drop every node of a healthy site. This is untested with segments.
+  /// For 50 s after a restore, Consul still lists the original cluster's nodes. Comparing the
+  /// catalog with `/v1/agent/members` would detect them, but is deliberately not done: an agent
+  /// sees only its own network segment, so a healthy site could lose every node. This is untested
+  /// with segments.
   init(_ response: [ServiceEntry], rules: SelectionRules) {
     let rules = rules.resolvingAuto(for: response)
     let instances = Duplicates.removed(from: response, rules: rules)
@@ -64,7 +65,7 @@ extension MemberList {
 /// check is not yet up to date.
 private enum Liveness: Comparable {
   case passing
-  /// It has no check, or only warnings.
+  /// The instance has no check, or only checks with the status `warning`.
   case unknown
   /// Some checks pass and others are critical, as when the agent runs and Vault has only just been
   /// unsealed.
@@ -86,7 +87,7 @@ extension ServiceEntry {
     checks.contains { $0.id.hasSuffix(SelectionRules.vaultCheckSuffix) }
   }
 
-  /// The service's address if it is numeric, else the node's.
+  /// The service's address if it is an IP address, or else the Consul node's.
   fileprivate var ipAddress: SocketAddress? {
     guard let port = UInt16(exactly: port) else { return nil }
     return [serviceAddress, nodeAddress].lazy.compactMap {
@@ -104,8 +105,9 @@ extension ServiceEntry {
 
 // How the rules classify one instance.
 extension SelectionRules {
-  /// These rules with the mode `auto` replaced by `tag` or `check`, for all instances of a
-  /// response. `oldDefaultCheck` is also replaced by `tag` if no instance has that check.
+  /// Returns these rules with the mode `auto` replaced by `tag` or `check`. One mode applies to all
+  /// instances of a response. `--checkid service:vault` (`oldDefaultCheck`) also becomes `tag` if
+  /// no instance has that check.
   func resolvingAuto(for entries: [ServiceEntry]) -> SelectionRules {
     var rules = self
     let oldDefault = Self.oldDefaultCheck
@@ -114,8 +116,8 @@ extension SelectionRules {
     }
     guard case .auto(let id) = mode else { return rules }
     let vaultTags = Self.vaultTags.union([activeTag])
-    // Use the tag if Vault has registered its tags or its own check. That check passes on standbys
-    // too, so deciding by check could choose a standby.
+    // Select by tag if Vault itself has registered tags or a check. Vault's check passes on
+    // standbys too, so selecting by check could choose a standby.
     let isByTag = entries.contains { entry in
       !vaultTags.isDisjoint(with: entry.tags) || entry.hasVaultsOwnCheck
     }

@@ -98,8 +98,8 @@ package struct ConsulAccess: Hashable, Sendable {
 
   /// The token in the file that `CONSUL_HTTP_TOKEN_FILE` names, without surrounding white space.
   ///
-  /// - Throws: an error if the file cannot be read, if there is no token in it, or if the token
-  ///   cannot stand in an HTTP field.
+  /// - Throws: an error if the file cannot be read, if there is no token in it, or if the token is
+  ///   not a valid HTTP header value.
   static func readToken(_ path: String) throws(DiscoveryError) -> String {
     let option = "CONSUL_HTTP_TOKEN_FILE"
     let token = trimmed(try readFile(path, option: option)[...])
@@ -158,14 +158,14 @@ package struct ConsulEndpoint: Hashable, Sendable {
   /// The prefix of each request's path. It is empty, or begins with `/` and does not end with `/`.
   package let pathPrefix: String
 
-  /// The port for an address in `CONSUL_HTTP_ADDR` with neither a port nor a scheme.
+  /// The port to use if an address in `CONSUL_HTTP_ADDR` has neither a port nor a scheme.
   private static let defaultPort: UInt16 = 8500
 
   /// Reads an address as in `CONSUL_HTTP_ADDR`: `host:port`, `http://…`, `https://…`,
   /// `unix:///path`.
   ///
   /// - Parameters:
-  ///   - forcesTLS: `CONSUL_HTTP_SSL` forces TLS, which then also applies to `http://`.
+  ///   - forcesTLS: the value of `CONSUL_HTTP_SSL`. If true, even an `http://` address uses TLS.
   ///   - option: the name that errors show. With `CONSUL_HOST_PORT`, the positional argument, the
   ///     address needs a port or a scheme. Otherwise a stray word, such as the `true` of
   ///     `--https true`, would be taken for a host.

@@ -29,7 +29,7 @@ struct ConsulSecrets: Equatable, Sendable {
     if tokens.count > Self.tokensMax { tokens.removeFirst() }
   }
 
-  /// The secret itself, and its form in a URL.
+  /// The secret itself, and its percent-encoded form.
   private static func forms(of secret: String) -> [String] {
     let encoded = percentEncoded(secret)
     return encoded == secret ? [secret] : [secret, encoded]

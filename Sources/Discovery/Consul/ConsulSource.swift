@@ -17,8 +17,8 @@ struct ConsulSource: MemberSource {
   /// How many more queries must fail before every agent counts as tried; 0 once Consul has returned
   /// a list.
   private var untried: Int
-  /// Whether the token file is being read because of a reload. Only then is a read error logged
-  /// here.
+  /// Whether the token file is being read because of a reload. `handle(token:now:)` logs a read
+  /// error only in that case.
   private var isReloading = false
 
   init(_ settings: ConsulSettings, _ context: SourceContext) {
@@ -81,8 +81,9 @@ struct ConsulSource: MemberSource {
       metadata: ["reason": "\(error)"])
   }
 
-  /// The possible causes of an empty list. ACLs are always among them: the default policy in the
-  /// response's header is only the agent's setting, and the servers may still deny access.
+  /// The possible causes of an empty list. ACLs are always named, even if the response says that
+  /// the default policy is `allow`: that is only the agent's setting, and Consul's servers may
+  /// still deny access.
   private var emptyHint: String {
     let service = looksLikeKey(settings.service) ? "***" : sanitized(settings.service)
     var causes = [
@@ -107,12 +108,13 @@ package struct ConsulSettings: Sendable {
   package var rules: SelectionRules
   /// The pause between two queries if Consul gives no index to block on.
   package var pollInterval: Duration
-  /// How long Consul may hold a query while nothing changes. Consul adds up to a sixteenth of it.
+  /// How long Consul may hold a query while nothing changes. Consul adds up to a sixteenth as
+  /// jitter.
   package var wait: Duration
   /// `--verify-target`; nil if Consul's catalog is trusted without a probe.
   package var verification: ProbeSettings?
-  /// Caps the back-off, and the timeout of a query to Consul's leader. Such a query takes seconds
-  /// to fail while Consul has no leader.
+  /// The upper limit of both the back-off and the timeout of a query to Consul's leader. Such a
+  /// query takes seconds to fail while Consul has no leader.
   var retryTimeMax = Backoff.limit
 
   /// - Throws: `.invalid`, naming `--service` if its length is wrong, or `--verify-target` if
@@ -150,7 +152,8 @@ package struct ConsulSettings: Sendable {
     var copy = self
     copy.wait = min(wait, staleLimit / 2)
     copy.pollInterval = min(pollInterval, staleLimit / 2)
-    // A blocking query, a back-off and a query to Consul's leader must together fit in the limit.
+    // A blocking query, a back-off and a query to Consul's leader must together fit in
+    // `staleLimit`.
     copy.retryTimeMax = min(retryTimeMax, staleLimit / 5)
     return copy
   }

@@ -16,15 +16,15 @@ struct ConsulWatch {
 
   static let bodyBytesMax = 4 << 20
   static let connectTimeout = Duration.seconds(5)
-  /// The timeout of a query, on top of its `wait` parameter. With a wait of ten seconds, an agent
-  /// that hangs is noticed within twenty.
+  /// The time that a query may take in addition to its `wait` parameter. With a wait of ten
+  /// seconds, an agent that hangs is noticed within twenty.
   static let slack = Duration.seconds(8)
-  /// While a fallback agent is in use, the first one is retried at this interval, with this
-  /// timeout.
+  /// While a fallback agent is in use, the first configured agent is retried at this interval, with
+  /// this timeout.
   static let failbackInterval = Duration.seconds(60)
   static let failbackTimeout = Duration.seconds(2)
-  /// Vault's default port. A failure on this port suggests that the address is Vault's, because
-  /// with TLS, or as a standby, Vault sends no error that identifies it.
+  /// Vault's default port. If a query to this port fails, the operator may have given Vault's
+  /// address for Consul's. The error alone does not show that if Vault uses TLS or is a standby.
   private static let vaultPort: UInt16 = 8200
 
   private let source: ConsulSettings
@@ -44,11 +44,12 @@ struct ConsulWatch {
   /// leader is being queried.
   private var staleResponse: (entries: [ServiceEntry], reason: String)?
   private var queriesLeader: Bool { staleResponse != nil }
-  /// The agent to fall back to if the retry of the first one fails.
+  /// While the first agent is being retried: the agent to return to if that retry fails.
   private var fallbackAgent: Int?
   private var nextFailback = MonotonicTime.zero
-  /// When to send the next query without an index. A streaming agent gets one in each wait, because
-  /// its streamed responses do not say how old the data is.
+  /// When to send the next query without an index. If the agent uses Consul's streaming backend,
+  /// responses to blocking queries do not say how old the data is. So such an agent gets a query
+  /// without an index once per `source.wait`.
   private var nextNonBlocking = MonotonicTime.zero
   /// Until this time Consul may still be rebuilding its catalog, so a missing node may still
   /// exist.
@@ -69,8 +70,8 @@ struct ConsulWatch {
   init(_ source: ConsulSettings, userAgent: String) {
     self.source = source
     self.userAgent = userAgent
-    // Limits the query rate. It allows at least four queries per wait: twice what a streaming agent
-    // gets.
+    // Limits the query rate. It allows at least four queries per `source.wait`, which is twice what
+    // an agent with Consul's streaming backend needs.
     bucket = TokenBucket(capacity: 16, refill: min(.seconds(1), source.wait / 4))
     secrets = ConsulSecrets(credentials: source.access.credentials)
     if case .text(let text) = source.access.token { token = text }
@@ -233,10 +234,11 @@ struct ConsulWatch {
       let warning = "consul hides nodes from this token; it needs service:read and node:read"
       return .instances(entries, .partial, warning: warning)
     }
-    // An empty list may mean that ACLs hide the nodes. Consul does not report such filtering
-    // without a token, in a streamed response, or before 1.11. Since 1.9, an agent sends its own
-    // default policy, even without ACLs. With `allow`, no fault is recorded, so that the setup
-    // command does not refuse, although the servers may still hide the nodes.
+    // ACLs may hide nodes without the header above: Consul omits it without a token, in a streamed
+    // response, and before 1.11. So an empty list without a token is a fault, which makes the setup
+    // command refuse. It is no fault while Consul rebuilds its catalog, or if the agent's default
+    // policy is `allow`, although the servers may still hide nodes. Agents send that policy since
+    // 1.9, even without ACLs.
     let defaultPolicy = response.fields["x-consul-default-acl-policy"]
     if entries.isEmpty, token == nil, defaultPolicy != "allow", now >= rebuiltUntil {
       faults.insert(.consulToken)
@@ -285,7 +287,8 @@ struct ConsulWatch {
       old.entries, .stale, warning: "\(reason); using an old response: \(old.reason)")
   }
 
-  /// Switches to the next agent without a pending Retry-After, or to the one free soonest.
+  /// Switches to the next agent without a pending Retry-After, or else to the agent whose
+  /// Retry-After ends first.
   ///
   /// - Returns: when that agent may be queried.
   private mutating func switchAgent(now: MonotonicTime) -> MonotonicTime {

@@ -14,8 +14,8 @@ import Redirect
 ///   hand-written definition's check.
 /// - Different nodes that share a target are each listed and counted.
 /// - Tags and checks are not combined. So maintenance of a service counts only on the kept
-///   instance. Without probes, requiring a tag that only the hand-written definition has needs
-///   `--checkid`.
+///   instance. If probes are off and only the hand-written definition has a tag in `--require-tag`,
+///   the operator must also set `--checkid`.
 enum Duplicates {
   private struct GroupKey: Hashable {
     let nodeName: String
@@ -29,7 +29,7 @@ enum Duplicates {
   /// - Parameter rules: the result of `resolvingAuto`.
   static func removed(from instances: [ServiceEntry], rules: SelectionRules) -> [ServiceEntry] {
     // Without a check ID, nothing is merged: any instance whose checks pass counts as active, and
-    // Vault's own check passes on standbys too.
+    // the check that Vault registers passes on standbys too.
     if rules.mode == .check(id: nil) { return instances }
 
     let groups = Dictionary(grouping: instances.indices) { index in

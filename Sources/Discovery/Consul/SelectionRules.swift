@@ -29,7 +29,7 @@ package struct SelectionRules: Hashable, Sendable {
 
   /// The tags that Vault itself registers.
   static let vaultTags: Set<String> = ["active", "standby", "performance-standby", "initialized"]
-  /// The end of the ID of Vault's own check.
+  /// The suffix of the ID of the Consul check that Vault itself registers.
   static let vaultCheckSuffix = ":vault-sealed-check"
   /// The default `--checkid` of the Python vault-redirector 0.2.0, which ignored the flag and chose
   /// by the tag.
@@ -39,7 +39,8 @@ package struct SelectionRules: Hashable, Sendable {
 /// What marks the active node in Consul.
 package enum SelectionMode: Hashable, Sendable {
   case tag
-  /// The check with this ID passes; without an ID, all checks of the service pass.
+  /// A node is active if the check with this ID passes. If `id` is nil, all checks of the service
+  /// must pass.
   case check(id: String?)
   /// Acts as `tag` if Vault has registered its tags or its own check, and otherwise as `check`.
   case auto(id: String?)
@@ -50,7 +51,7 @@ package enum TargetRule: Hashable, Sendable {
   /// Consul's node name.
   case node
   case ip
-  /// The service's address, or else the node's. Vault's own redirects use the same.
+  /// The service's address, or else the node's. Vault's own redirects use this address too.
   case service
   /// The address tagged `wan` or `lan`: the service's, or else the node's.
   case wan

@@ -11,14 +11,14 @@ import Sys
 /// - The *pinned* addresses of a name are those that a request tries. They are unrelated to the
 ///   cluster pin.
 struct DNSCache {
-  /// A connection tries at most this many addresses of a name. An own name has no limit.
+  /// A connection tries at most this many addresses of a name. This host's own name has no limit.
   private static let addressesMax = 4
 
   private var names: [String: ResolvedName] = [:]
   private var running: Set<String> = []
-  /// Endpoints whose last probe failed, except the current target.
+  /// Endpoints whose last probe failed. The current target is left out.
   private var failing: Set<NodeEndpoint> = []
-  /// Whether `--target-template` needs the names of the nodes' addresses.
+  /// Whether `--target-template` needs reverse DNS lookups of the nodes' addresses.
   private let wantsNames: Bool
   private let context: SourceContext
 
@@ -46,11 +46,12 @@ struct DNSCache {
     return Dictionary(uniqueKeysWithValues: pairs)
   }
 
-  /// Where to connect to for `host`; empty if that is unknown.
+  /// The IP addresses that a request to `host` tries; empty if none is known.
   func pinned(_ host: String) -> [String] {
     let hosts = self[host].current.map(\.address.host)
     if self[host].isOwn { return hosts }
-    // Sort a shared name's addresses, so that round-robin DNS does not look like a change.
+    // If the name stands for several nodes, sort the addresses, so that round-robin DNS does not
+    // look like a change.
     return Array((self[host].isShared ? hosts.sorted() : hosts).prefix(Self.addressesMax))
   }
 

@@ -1,14 +1,14 @@
 import Redirect
 import Sys
 
-/// Chooses the address of a node on this host, when the node's name has all local addresses.
+/// Chooses the address of a node on this host, if the node's name resolves to every local address.
 ///
 /// The choice matters, because Vault may listen on only one of these addresses. Also, Vault accepts
 /// a PROXY header only from the source addresses that the operator has listed, and a connection to
 /// a local address has that same address as its source.
 struct OwnAddresses {
-  /// The most addresses of other nodes whose route is looked up. Each lookup costs three system
-  /// calls, and nodes rarely need different routes.
+  /// Routes are looked up for at most this many addresses of other nodes. Each lookup costs three
+  /// system calls, and nodes rarely need different routes.
   private static let peersMax = 16
 
   let members: [Member]

@@ -18,17 +18,18 @@ struct ResolvedName {
   /// When the next lookup is due. Nil while a lookup is running, unless the next one has already
   /// been requested.
   var dueAt: MonotonicTime? = .zero
-  /// If `isOwn`: the addresses to try first, in order. Nil until `OwnAddresses` has chosen them,
-  /// and meanwhile the name counts as unresolved.
+  /// If this is the local host's name (`isOwn`): the addresses to try first, in order. Nil until
+  /// `OwnAddresses` has chosen them, and meanwhile the name counts as unresolved.
   var preferred: [String]?
-  /// Why the last lookup failed. The known addresses stay in use; probes show whether they work.
+  /// Why the last lookup failed. After a failure the known addresses are kept, and probes show
+  /// whether they work.
   private(set) var failure: String?
   /// The remembered addresses, each with the time when DNS last returned it. Those of the last
   /// response come first, in that response's order.
   private var found: [(address: ResolvedAddress, at: MonotonicTime)] = []
   private var earliest = MonotonicTime.zero
   /// `sharedAt` is when DNS last showed several nodes behind this name; nil once that is older than
-  /// `retention`. `returnedAt` is when an address that had left the responses last came back.
+  /// `retention`. `returnedAt` is when DNS last returned an address again after omitting it.
   private var sharedAt: MonotonicTime?
   private var returnedAt: MonotonicTime?
   private var family = FamilyChoice()

@@ -3,15 +3,15 @@ import Synchronization
 import Sys
 
 /// Looks names up on threads of their own, because resolvers block. At most `threadsMax` lookups
-/// run at once; others queue, since a catalog may name a thousand.
+/// run at once; others queue, since Consul may list a thousand nodes.
 ///
 /// No thread is ever joined: when the process exits, open lookups end with it.
 final class Resolver: Sendable {
   typealias Finished = (query: DNSQuery, result: DNSResult)
 
   static let threadsMax = 16
-  /// The longest queue. Beyond it, the oldest query fails, since its name is from an outdated
-  /// catalog.
+  /// The most queries that may wait for a thread. If more arrive, the oldest fails, because its
+  /// name comes from an outdated Consul catalog.
   static let waitingMax = 2 * ServiceEntry.instancesMax
 
   private struct State {
@@ -91,15 +91,15 @@ final class Resolver: Sendable {
 struct DNSQuery: Hashable, Sendable {
   /// A name, or an address, which resolves to itself.
   let host: String
-  /// Whether to look up the names of the addresses as well.
+  /// Whether to look up each address in reverse DNS as well.
   let wantsNames: Bool
 }
 
 struct ResolvedAddress: Hashable, Sendable {
   let address: SocketAddress
-  /// From reverse DNS. Nil if the address has no name, or none was requested.
+  /// The name from reverse DNS. Nil if the address has no name, or none was requested.
   var name: String?
-  /// Whether this is an address of this host's own name, and that name has several, all local.
+  /// Whether the resolved name is this host's own, and has several addresses that are all local.
   var isOfOwnName = false
 }
 
@@ -152,10 +152,11 @@ extension DNSQuery {
   /// name.
   ///
   /// nss-myhostname and systemd-resolved give the host's name every local address, even a container
-  /// bridge's, but that name is still one node. The name itself must match: another name with local
-  /// addresses may stand for a load balancer, or for several nodes.
+  /// bridge's, but that name is still one node. Local addresses alone are not enough to mark a
+  /// name, because any other name may stand for a load balancer or several nodes on this host.
   ///
-  /// - Parameter interfaces: this host's addresses now, since a bridge can appear at any time.
+  /// - Parameter interfaces: returns this host's current addresses. A bridge can appear at any
+  ///   time.
   func interpret(
     _ found: [ResolvedAddress], hostName: String, interfaces: () -> Set<String>
   ) -> [ResolvedAddress] {

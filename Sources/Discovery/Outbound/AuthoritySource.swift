@@ -1,7 +1,7 @@
 package import TLS
 
-/// The option or variable that names the trusted CAs. The first one that is set wins, in the order
-/// of the Vault and Consul CLIs.
+/// The option or variable that names the trusted CAs. If several are set, the precedence is that of
+/// the Vault and Consul CLIs.
 ///
 /// A `_CAPATH` is a file, or a directory whose files and subdirectories are all read.
 package struct AuthoritySource: Hashable, Sendable {

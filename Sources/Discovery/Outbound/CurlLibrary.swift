@@ -1,7 +1,8 @@
 import CCurl
 import TLS
 
-/// The libcurl that the host provides, which need not be the one whose headers were compiled in.
+/// The libcurl that the host provides, whose version may differ from that of the headers used in
+/// the build.
 package enum CurlLibrary {
   /// The result of curl_global_init(3), which runs when this value is first read. libcurl is never
   /// cleaned up.
@@ -9,7 +10,7 @@ package enum CurlLibrary {
 
   /// Why this libcurl cannot be used; nil if it can. Read it before any other thread starts.
   package static var incompatibility: String? {
-    // A libcurl with several TLS backends selects one in its setup.
+    // A libcurl with several TLS backends selects one in curl_global_init(3), so run that first.
     guard setUpCode == CURLE_OK else { return "libcurl cannot start: error \(setUpCode.rawValue)" }
     // libcurl returns a constant, null-terminated string, or nil.
     let backends = unsafe ccurl_tls_backends().map { unsafe String(cString: $0) }

@@ -14,7 +14,7 @@ package struct LocationProbe {
     /// The port speaks TLS and the target is http, or the reverse.
     case wrongScheme
     case wrongName(String)
-    /// The certificate has the host only as its common name, which Go ignores.
+    /// The certificate names the host only in its common name, which Go clients ignore.
     case commonNameOnly
     case unknownIssuer(String)
     case expiredCertificate(String)
@@ -43,7 +43,8 @@ package struct LocationProbe {
       .map { $0.map(\.address) }.mapError { LookupError(reason: $0.reason) }
   }
 
-  /// The `cluster_id` of the node at this address, whatever its certificate says.
+  /// The `cluster_id` of the node at this address; nil if it gives none. The node's certificate is
+  /// not verified.
   package func cluster(at address: SocketAddress) -> String? {
     var request = request(to: [], port: address.port)
     request.host = address.host

@@ -24,7 +24,7 @@ package struct FileFault: Equatable, Sendable {
 
 /// The CA, client certificate and token files for connections to Consul and the nodes.
 /// `TLSReloader` checks them, because a broken file could go unnoticed: the running process keeps
-/// its last good content, but the next process will not have that content.
+/// the file's last good content, but the next process will not have that content.
 package struct OutboundFiles: Sendable {
   private let nodes: OutboundSecurity?
   private let probesUseTLS: Bool
@@ -57,7 +57,7 @@ package struct OutboundFiles: Sendable {
     return (clients + authorities).filter { seen.insert($0).inserted }
   }
 
-  /// Reads all files. A fault that would harm neither a start nor a connection is left out.
+  /// Reads all files, and returns the faults that would harm a start or a connection.
   package func check() -> [FileFault] {
     var faults = (nodes?.checkFiles().faults ?? []).filter { $0.failsStart || probesUseTLS }
     if let consul {

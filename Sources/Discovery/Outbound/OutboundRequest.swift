@@ -54,7 +54,7 @@ struct OutboundRequest: Sendable {
     return name
   }
 
-  /// Where to connect instead of the URL's host; nil for the URL's host.
+  /// The `host:port` to connect to instead of the URL's host; nil to connect to the URL's host.
   var connectsTo: String? {
     if let pinned { return "\(pinned):\(port)" }
     return serverName.map { _ in authority }
@@ -76,8 +76,9 @@ struct OutboundRequest: Sendable {
     return "at-" + label + ".invalid"
   }
 
-  /// The CURLOPT_RESOLVE(3) entry that maps the invented name to its addresses. The `+` lets the
-  /// entry expire from libcurl's DNS cache. Nil for fewer than two addresses, which need no name.
+  /// The CURLOPT_RESOLVE(3) entry that maps the invented name in `pinned` to `addresses`. The `+`
+  /// lets the entry expire from libcurl's DNS cache. Nil for fewer than two addresses, which need
+  /// no name.
   var pinnedAddresses: String? {
     guard addresses.count > 1, let pinned else { return nil }
     return "+\(pinned):\(port):" + addresses.map(bracketed).joined(separator: ",")
@@ -145,7 +146,7 @@ struct OutboundFailure: Error, Equatable, Sendable {
   var tlsFault: TLSFault?
   /// Whether the permissions of a Unix socket, or of a directory above it, forbid the connection.
   var isSocketDenied = false
-  /// Whether the system's CAs were to be used, and cannot be loaded.
+  /// Whether the request needed the system's CAs, and they could not be loaded.
   var lacksCABundle = false
   /// How far the TLS handshake got. It is set only if `kind` is `.timedOut`.
   var handshake = Handshake.missing

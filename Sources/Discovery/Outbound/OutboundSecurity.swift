@@ -6,7 +6,7 @@ package struct OutboundSecurity: Hashable, Sendable {
   /// The trusted CAs and our client certificate. All copies of this struct share the last good
   /// content of those files.
   var credentials = OutboundCredentials()
-  /// The option that names the CAs; nil for the system's.
+  /// The option or variable that names the CAs; nil if the system's CAs are used.
   private var authorityOption: String?
   /// The variables that name our certificate and its key, in that order.
   private var clientVariables: [String] = []
@@ -117,7 +117,7 @@ extension OutboundSecurity {
   ///     `CLIENT_KEY` or `TLS_SERVER_NAME`.
   ///   - source: the option that names the CAs; nil for the system's CAs.
   ///   - verification: whether to verify the server's certificate, and the variable that sets this.
-  ///   - usesTLS: false if no address uses TLS: an encrypted key is then worth only a warning.
+  ///   - usesTLS: false if no address uses TLS: an encrypted key then causes only a warning.
   /// - Throws: an error that names the variable or the option.
   init(
     _ environment: Environment, variable: (String) -> String,

@@ -15,7 +15,7 @@ final class Transfer {
   let handle: UnsafeMutableRawPointer
   /// Identifies this transfer by its handle.
   var id: UInt { UInt(bitPattern: unsafe handle) }
-  // libcurl reads these lists as long as the handle exists, so they are freed after it.
+  // libcurl reads these lists as long as the handle exists, so `deinit` frees the handle first.
   private var fieldList: UnsafeMutablePointer<curl_slist>?
   private var connectList: UnsafeMutablePointer<curl_slist>?
   private var addressList: UnsafeMutablePointer<curl_slist>?
@@ -49,8 +49,8 @@ final class Transfer {
   }
 
   deinit {
-    // No loop has the handle any more, since that loop would retain this object. So nothing reads
-    // this memory again.
+    // A `TransferLoop` retains this object while it has the handle. So no loop has the handle now,
+    // and nothing reads this memory again.
     unsafe curl_easy_cleanup(handle)
     unsafe curl_slist_free_all(fieldList)
     unsafe curl_slist_free_all(connectList)
@@ -121,7 +121,8 @@ final class Transfer {
     set(CURLOPT_SSL_VERIFYHOST, security.verifies ? 2 : 0)
     // A connection verified with Consul's CAs must not be reused for a node at the same address, or
     // vice versa. libcurl compares only its own TLS options, and not the CAs and the certificate
-    // that `prepare` sets. So the two services spell the same maximum TLS version differently.
+    // that `prepare` sets. So Consul and the nodes get different option values, which both allow up
+    // to TLS 1.3.
     let newest = request.service == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
     // Never resume a session. The server would send no certificate, so an expired or no longer
@@ -129,7 +130,8 @@ final class Transfer {
     // transfers.
     set(CURLOPT_SSL_SESSIONID_CACHE, 0)
     if security.authorities != nil {
-      // Skip loading the system's CAs, which only saves time: `prepare` decides what is trusted.
+      // Do not load the system's CAs. This only saves time, because `prepare` decides what is
+      // trusted.
       set(CURLOPT_CAINFO, nil)
       set(CURLOPT_CAPATH, nil)
     }

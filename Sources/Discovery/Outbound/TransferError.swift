@@ -81,7 +81,8 @@ struct TransferError {
         + "protocol or other source addresses")
   }
 
-  /// libcurl's message if it fits the code; otherwise OpenSSL's verify result, or the code's own text.
+  /// The error's text. It is libcurl's message if that describes `code`. Otherwise it is OpenSSL's
+  /// verify result, or libcurl's generic text for `code`.
   var cause: String {
     if messageFitsCode { return message }
     if code == CURLE_PEER_FAILED_VERIFICATION, tlsFault != .wrongName {
@@ -160,7 +161,8 @@ struct TransferError {
     return switch code {
     case CURLE_GOT_NOTHING: true
     case CURLE_COULDNT_CONNECT, CURLE_RECV_ERROR, CURLE_SEND_ERROR: isReset
-    // Only the message tells an end of file in mid-handshake from a protocol error.
+    // libcurl has one code for a protocol error and for a peer that closes in mid-handshake, so
+    // look at the message too.
     case CURLE_SSL_CONNECT_ERROR:
       isReset || handshake == .helloSent
         || ["SSL_ERROR_SYSCALL", "unexpected eof"].contains { message.contains($0) }

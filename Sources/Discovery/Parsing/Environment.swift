@@ -27,8 +27,8 @@ package struct Environment: Sendable {
     names.compactMap { name in self[name].flatMap(leftoverSyntax).map { "\(name): \($0)" } }
   }
 
-  /// If `error` is about a variable with leftover syntax, returns an error that names this likely
-  /// cause. Otherwise returns `error`.
+  /// If `error` is about a variable with quotes or a `#` comment left in its value, returns an
+  /// error that names this likely cause. Otherwise returns `error`.
   func explained(_ error: DiscoveryError) -> DiscoveryError {
     for name in error.options {
       if let cause = self[name].flatMap(leftoverSyntax) {

@@ -36,8 +36,8 @@ enum JSONLimits {
   static let nameBytesMax = 256
 
   /// Rejects what Foundation's decoder cannot handle: deep nesting, and numbers of hundreds of
-  /// digits. It also rejects null bytes, because a UTF-16 body could hide both from this check.
-  /// JSON in UTF-8 has no null bytes (RFC 8259 §7).
+  /// digits. It also rejects null bytes, which indicate UTF-16, because a UTF-16 body could evade
+  /// those two checks. JSON in UTF-8 has no null bytes (RFC 8259 §7).
   ///
   /// - Returns: the body with non-ASCII characters replaced, as `decodeJSON` describes. Otherwise
   ///   Swift could take minutes to compare strings with thousands of combining marks.

@@ -19,7 +19,7 @@ final class DiscoveryLog {
   /// When the limiters will be full again. If a line is suppressed after this time, the warning
   /// about rate limiting is logged again.
   private var floodEnd = MonotonicTime.zero
-  /// The newest change of the target, if it was suppressed.
+  /// The log line for the newest change of the target, if that line was suppressed.
   private var lastChange: (event: Event, message: Log.Message, metadata: Log.Metadata)?
 
   init(_ log: Log, time: TimeSource) {

@@ -3,8 +3,8 @@ import Synchronization
 import Sys
 import Telemetry
 
-/// The counters of discovery. Its thread writes them, and any thread that renders metrics reads
-/// them.
+/// The counters of discovery. The discovery thread writes them, and any thread that renders metrics
+/// reads them.
 final class DiscoveryMetrics: Sendable {
   struct Values {
     /// Request counts, by the labels `source` and `result`.

@@ -1,6 +1,6 @@
 import Redirect
 
-/// Puts a decision into words, for health, the log and `--print-target`.
+/// Puts a decision into words, for the health response, the log and `--print-target`.
 struct Explanation {
   let decision: Decision
   let views: [NodeView]

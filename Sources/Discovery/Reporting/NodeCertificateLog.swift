@@ -2,20 +2,20 @@ import Redirect
 import Sys
 import Telemetry
 
-/// Warns before a node's certificate expires: once for each certificate and stage, however many nodes
-/// share the certificate, and however often they leave and return.
+/// Warns before a node's certificate expires: once for each certificate and stage (warning, then
+/// critical), however many nodes share the certificate, and however often they leave and return.
 struct NodeCertificateLog {
   private let log: DiscoveryLog
-  /// The last stage of each certificate that is close to expiry. An entry is dropped once the
-  /// certificate has expired and no node has it.
+  /// The last stage (warning or critical) of each certificate that is close to expiry. An entry is
+  /// dropped once the certificate has expired and no node has it.
   private var stages: [NodeCertificate: NodeCertificate.Stage] = [:]
 
   init(_ log: DiscoveryLog) {
     self.log = log
   }
 
-  /// Warns of each certificate that has reached a later stage. If the clock is set back, the stage
-  /// goes back too, so the warning is repeated when it is really due.
+  /// Warns of each certificate that has reached a more urgent stage of expiry. If the clock is set
+  /// back, the stage goes back too, so the warning is repeated when it is really due.
   ///
   /// - Parameter now: Unix time.
   mutating func review(_ nodes: [NodeReport], at now: Int64) {

@@ -24,7 +24,7 @@ package struct NodeTable: Equatable, Sendable {
   package let rows: [Row]
   /// Where clients would be sent; nil if nowhere.
   package let node: ActiveNode?
-  /// Where the target is probed, or would be; nil without a target.
+  /// The address for probes of the target, even if probes are off; nil without a target.
   let endpoint: NodeEndpoint?
   /// Why there is no target; nil if there is one.
   package let reason: String?

@@ -10,16 +10,17 @@ struct NodeView {
   let name: String
   /// `host:port`; nil if there is no usable address.
   let address: String?
-  /// What the registry says about the node; nil if the node is not listed, or there is no registry.
+  /// What Consul says about the node; nil if Consul does not list the node, or is not used.
   let entry: MemberList.Entry?
-  /// The node as selection sees it; nil if the entry has no usable target of its own.
+  /// The node as selection sees it; nil if Consul's entry has no usable address, or shares its
+  /// target with a preferred entry.
   let node: Node?
   let rejection: Rejection?
-  /// Why clients may not be sent to this node's target, whichever node responds there; nil if they
-  /// may.
+  /// Why clients may not be sent to this node's redirect URL, whichever node responds there; nil if
+  /// they may.
   private let targetRejection: Rejection?
 
-  /// What the node reports if it is probed, else what the registry says.
+  /// What the node reports if it is probed, else what Consul says.
   var state: NodeState { node?.state?.reported ?? entry?.role ?? .unknown }
 
   func report(areProbesOn: Bool) -> NodeReport {
@@ -32,13 +33,13 @@ struct NodeView {
   /// Why this node would get no clients even as the leader; nil if no such cause is known.
   ///
   /// This is a forecast for the gauge `excluded_nodes` and the diagnosis, and does not affect
-  /// selection. The alerts do not count an excluded node as usable. Sharing a target with another
-  /// instance is no exclusion. Nor is maintenance, since the alerts already leave out `critical`
-  /// nodes.
+  /// selection. The alerts do not count an excluded node as usable. The forecast ignores
+  /// maintenance, and a target that several instances share. The alerts already leave out a node in
+  /// maintenance, because its state is `critical`.
   ///
-  /// The diagnosis warns of an excluded standby only if the cause is its address. At a healthy
-  /// site, a secondary cluster may lack a tag, and a second registration may lack a check. Another
-  /// cluster has its own warning.
+  /// The diagnosis warns of an excluded standby only if the cause is its address. A missing tag or
+  /// check can be normal, as for a secondary cluster or a node's second registration. A node of
+  /// another cluster gets a separate warning.
   private func exclusion(areProbesOn: Bool) -> NodeExclusion? {
     if let tag = entry?.missingTag { return .missingTag(tag) }
     if let targetRejection {
@@ -49,8 +50,8 @@ struct NodeView {
       default: break
       }
     }
-    // The remaining causes apply only without probes, which find a leader even if Consul does not
-    // mark it.
+    // The remaining causes apply only if probes are off. Probes find a leader even if Consul does
+    // not mark it as active.
     guard !areProbesOn, let entry else { return nil }
     if let id = entry.missingCheck { return .missingCheck(id) }
     // The role is `.unknown` only if tags mark the active node, and this instance has no role tag.
@@ -58,7 +59,7 @@ struct NodeView {
     return nil
   }
 
-  /// The nodes in the registry's order, and then those that it does not list.
+  /// The nodes in Consul's order, and then the nodes that Consul does not list.
   static func all(_ selection: Selection, _ list: MemberList?) -> [NodeView] {
     let nodes = Dictionary(selection.nodes.map { ($0.target, $0) }) { first, _ in first }
     var rest = nodes

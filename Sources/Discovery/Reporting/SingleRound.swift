@@ -2,9 +2,9 @@ import Redirect
 package import Sys
 package import Telemetry
 
-/// The most series of probes that a seed gets while it shows no serving node. A seed may be a load
-/// balancer that other clients use too. If half of its nodes are sealed, one series of six probes
-/// in 64 reaches only sealed nodes.
+/// A seed that shows no serving node gets up to this many series of six probes. One series is not
+/// enough, because the seed may be a busy load balancer. If half of its nodes are sealed, a series
+/// has a 1 in 64 chance of reaching only sealed nodes.
 private let sampleSeriesMax = 5
 
 /// Runs one round of discovery: until each query, lookup and probe has succeeded or failed, or

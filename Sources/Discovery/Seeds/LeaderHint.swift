@@ -9,7 +9,7 @@ struct LeaderHint: Equatable {
   /// What the operator has to fix.
   private(set) var problem: String?
   private(set) var fault: DiscoveryFault?
-  /// The address is blank, as during an election.
+  /// Whether the node gives an empty leader address, as during an election.
   private(set) var isBlank = false
   /// Whether the responding node is itself the leader. A node without high availability always is.
   private(set) var isSelf = false

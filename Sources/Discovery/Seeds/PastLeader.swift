@@ -7,8 +7,8 @@ import Sys
 /// balancer's. An *alternation* is one such turn: the active node responds here, and then a standby
 /// responds here and names this URL as leader.
 struct PastLeader {
-  /// How long an alternation counts. An excluded URL is not probed unless it is also a seed, so its
-  /// alternations must expire for the exclusion to end.
+  /// How long an alternation counts as evidence of a load balancer. An excluded URL is not probed
+  /// unless it is also a seed, so its alternations must expire for the exclusion to end.
   static let evidenceTime = Duration.seconds(120)
   /// This many alternations mark a load balancer. A real node that steps down can cause one or two.
   private static let alternationsMin = 3
@@ -19,7 +19,8 @@ struct PastLeader {
   private(set) var clusterID: String?
   private(set) var hasStandby = false
   private var wasActive = false
-  /// The times of the latest alternations.
+  /// The latest times at which a standby responded here right after the active node, and named this
+  /// URL as leader.
   private var alternations: [MonotonicTime] = []
 
   init(_ url: RedirectTarget, now: MonotonicTime) {

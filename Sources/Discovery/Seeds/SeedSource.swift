@@ -21,7 +21,7 @@ struct SeedSource: MemberSource {
   static let leadersMax = 16
   /// A past leader other than the target is forgotten once it has neither responded nor been named
   /// for this long, provided that some node still names a leader. Responses from another cluster's
-  /// past leaders do not count.
+  /// past leader do not restart this time for any past leader.
   static let memory = Duration.seconds(600)
 
   private let settings: NodeURLs

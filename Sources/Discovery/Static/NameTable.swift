@@ -77,8 +77,8 @@ struct NameTable {
     !dns[url.host].current.isEmpty && !isTakenOver(url)
   }
 
-  /// Updates the target's member if its name has become a shared name. Clients must then be sent to
-  /// the node's IP address. Otherwise returns `old`.
+  /// Updates the target's member if its host name has come to stand for several nodes. Clients must
+  /// then be sent to the node's IP address. Otherwise returns `old`.
   func renewed(_ old: Member) -> Member {
     guard let endpoint = old.knownEndpoint, let ip = endpoint.addresses.first,
       let address = SocketAddress(numeric: ip, port: 0),
@@ -92,8 +92,8 @@ struct NameTable {
   }
 
   /// Whether the URL's name no longer resolves, and its last addresses now belong to other listed
-  /// names, as when a pod is gone. The name then counts as unresolved, or the clients of the node
-  /// at those addresses would be sent to a name that does not exist.
+  /// names, as when a pod is gone. The name then counts as unresolved. Otherwise clients would be
+  /// sent to a name that no longer exists.
   private func isTakenOver(_ url: RedirectTarget) -> Bool {
     guard dns[url.host].failure != nil else { return false }
     let namesOnPort = urls.filter { $0.port == url.port }.map { dns[$0.host] }
@@ -128,9 +128,9 @@ struct NameTable {
     return Member(ActiveNode(target: filled, name: target.origin), endpoint)
   }
 
-  /// Returns `member` unchanged, unless one of `others` has the same target. Clients can reach only
-  /// the first node with a target, so `member` is then excluded, and listed under its own address.
-  /// Nil if that address is unknown or is taken too.
+  /// Returns `member` unchanged, unless one of `others` has the same target. Two nodes cannot share
+  /// one redirect URL, so `member` is then excluded, and listed under its own address. Nil if that
+  /// address is unknown or is taken too.
   static func distinct(_ member: Member, from others: [Member]) -> Member? {
     guard let first = others.first(where: { $0.target == member.target }) else { return member }
     guard let target = member.knownEndpoint?.peer else { return nil }

@@ -22,10 +22,10 @@ struct StaticSource: MemberSource {
     return member
   }
 
-  /// Gives the saved target back the shared name through which it was found, if its IP address is
-  /// not among the URLs. Otherwise the node would look like another host once the name resolves.
-  /// The state file lacks the name, so this works only if exactly one configured name has the
-  /// node's scheme and port.
+  /// Restores the host name under which the saved target was probed. If the target's IP address is
+  /// not among the URLs, the target was found through a name with several nodes. Without that name,
+  /// the target would look like another host once the name resolves. The state file lacks the name,
+  /// so this works only if exactly one configured name has the node's scheme and port.
   func restored(_ saved: Member) -> Member {
     let urls = settings.addresses.map(\.target)
     guard let own = URLParts(saved.node.name).origin, own.isNumeric, !urls.contains(own) else {
