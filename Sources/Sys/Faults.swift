@@ -18,8 +18,7 @@ package final class Faults {
   /// The first fault that was reported and not taken yet.
   private var first: StaticString?
 
-  /// - Parameter traps: whether a report ends the process; false in tests of what happens
-  ///   otherwise.
+  /// - Parameter traps: whether a report ends the process. False lets a test check the recovery.
   package init(traps: Bool = Faults.trapsByDefault) {
     self.traps = traps
   }

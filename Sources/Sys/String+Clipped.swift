@@ -1,4 +1,4 @@
-/// In ASCII, since `sanitized` would replace an ellipsis.
+/// Three ASCII dots, because `sanitized` would replace an ellipsis character.
 private let dots = "..."
 
 extension String {
@@ -10,7 +10,7 @@ extension String {
     utf8.count > bytesMax ? start(ofBytes: bytesMax - dots.count) + dots : self
   }
 
-  /// The same, but a command in backticks is whole or left out.
+  /// Truncates like `clipped`, but drops a command in backticks rather than cutting it short.
   package func clippedOutsideCommands(to bytesMax: Int) -> String {
     guard utf8.count > bytesMax else { return self }
     return withoutOpenCommand(start(ofBytes: bytesMax - dots.count)) + dots
@@ -18,7 +18,7 @@ extension String {
 
   private func start(ofBytes bytesMax: Int) -> String {
     var end = utf8.index(startIndex, offsetBy: bytesMax)
-    // A byte of this form continues a scalar (RFC 3629 §3).
+    // Step back over UTF-8 continuation bytes, so that no scalar is split (RFC 3629 §3).
     while utf8[end] & 0xC0 == 0x80 { end = utf8.index(before: end) }
     return String(self[..<end])
   }

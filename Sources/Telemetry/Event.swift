@@ -1,18 +1,19 @@
 /// The `event` key of a log line. Operators alert on it and tests wait for it, so a released name
-/// changes only with an upgrade step, while messages may change freely. The manual describes each one.
+/// changes only with an upgrade step, while messages may change freely. The manual describes each
+/// one.
 package enum Event: String, CaseIterable, Sendable {
   // Process
   case starting
   case listening
-  /// `from` says where the limit comes from.
+  /// Reports the connection limit at startup. The key `from` says what sets the limit.
   case connectionLimit = "connection_limit"
   case configWarning = "config_warning"
   case drainStarted = "drain_started"
   case drainEnded = "drain_ended"
-  /// Shutdown began, or a restart's preparation ended. `reason` says why a restart drains.
+  /// A shutdown, or a step of a quick restart, has begun. If a restart drains, `reason` says why.
   case stopping
   case stopped
-  /// A stop has closed this many quiet passthrough `connections`.
+  /// A shutdown has closed passthrough connections that were quiet. `connections` counts them.
   case quietRelaysClosed = "quiet_relays_closed"
   case shutdownTimeout = "shutdown_timeout"
   /// The process exits with unfinished requests.
@@ -27,7 +28,7 @@ package enum Event: String, CaseIterable, Sendable {
   case loggingEnabled = "logging_enabled"
   case loggingDisabled = "logging_disabled"
   case logLinesDropped = "log_lines_dropped"
-  /// Nodes change too often: after a burst of 200 lines, one per second is logged.
+  /// Nodes change too often to log each change. After 200 lines, one line per second is logged.
   case logRateLimited = "log_rate_limited"
 
   // Clients
@@ -44,13 +45,14 @@ package enum Event: String, CaseIterable, Sendable {
   case proxySourceRefused = "proxy_source_refused"
   /// Out of file descriptors or memory: raise `LimitNOFILE=`, or lower `--max-connections`.
   case acceptFailed = "accept_failed"
-  /// No connection can be evicted. Logged at most once a minute per thread.
+  /// New clients wait, because no connection can be evicted. Logged at most once a minute per
+  /// thread.
   case connectionLimitReached = "connection_limit_reached"
   /// A connection cannot be set up.
   case connectionFailed = "connection_failed"
   /// A listener cannot be polled.
   case listenerFailed = "listener_failed"
-  /// Repeated each minute.
+  /// Nearly all of a listener's connections fail. Logged again each minute.
   case listenerFailing = "listener_failing"
   case listenerRecovered = "listener_recovered"
   case overloadStarted = "overload_started"
@@ -66,8 +68,8 @@ package enum Event: String, CaseIterable, Sendable {
   case pauseStarted = "pause_started"
   case pauseExpired = "pause_expired"
   case failoverCompleted = "failover_completed"
-  /// The last target, `node`, may be active beyond a partition, or dead. `failover_completed` does
-  /// not count its clients as `refused`.
+  /// Requests go to the last target, `node`, instead of getting 503. That node may be active beyond
+  /// a partition, or dead. `failover_completed` does not count these requests as `refused`.
   case fallbackStarted = "fallback_started"
   /// Logged at startup, and for each new `reason`.
   case noActiveNode = "no_active_node"
@@ -75,21 +77,22 @@ package enum Event: String, CaseIterable, Sendable {
   case multipleActiveNodes = "multiple_active_nodes"
   case multipleClusters = "multiple_clusters"
   case lastKnownNode = "last_known_node"
-  /// The file is unusable at startup, as after a change of discovery options. `path` names it.
+  /// The state file at `path` is unusable at startup, as after a change of discovery options.
   case stateFileIgnored = "state_file_ignored"
   case stateFileFailed = "state_file_failed"
   case targetUnresolved = "target_unresolved"
   case clusterChanged = "cluster_changed"
   case nodeStateChanged = "node_state_changed"
   case nodeUnusable = "node_unusable"
-  /// Logged once for each certificate and stage, with the first `node` that has it.
+  /// Logged once when a certificate expires soon, and once when that becomes critical. `node` is
+  /// the first node that has the certificate.
   case nodeCertificateExpiring = "node_certificate_expiring"
   case targetRefused = "target_refused"
   case discoveryFailed = "discovery_failed"
   case discoveryRecovered = "discovery_recovered"
   case discoveryWarning = "discovery_warning"
   case discoveryExpired = "discovery_expired"
-  /// The thread is blocked, as by a hung file system under the token or CA files.
+  /// The discovery thread is blocked, as when the file system of a token or CA file hangs.
   case discoveryStuck = "discovery_stuck"
   case discoveryResumed = "discovery_resumed"
   /// libcurl lacks memory or file descriptors.
@@ -113,8 +116,8 @@ package enum Event: String, CaseIterable, Sendable {
   case tlsFileWarning = "tls_file_warning"
   case tlsReloadFailed = "tls_reload_failed"
   case sourceRefused = "source_refused"
-  /// The next start could not use a CA file, a client certificate or key, or Consul's token file.
-  /// These are checked every 30 s, and at SIGHUP.
+  /// A restart would find a CA file, a client certificate or key, or Consul's token file unusable.
+  /// These files are checked every 30 s, and at SIGHUP.
   case outboundFileUnusable = "outbound_file_unusable"
   case tlsReloadStuck = "tls_reload_stuck"
   case tlsReloadResumed = "tls_reload_resumed"

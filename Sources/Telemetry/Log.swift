@@ -62,7 +62,7 @@ package struct Log: Sendable {
 
 /// Turns the records of swift-log into lines, and passes them to a `LogWriter`.
 package struct LineHandler: LogHandler {
-  /// Pairs that appear in each line; a record's own values replace them.
+  /// Key-value pairs for every line. A record's own value for the same key wins.
   package var metadata: Logging.Logger.Metadata = [:]
   package var logLevel: Logging.Logger.Level
   private let writer: LogWriter
@@ -81,7 +81,7 @@ package struct LineHandler: LogHandler {
   package func log(event: LogEvent) {
     guard writer.isEnabled else { return }
     var merged = metadata.merging(event.metadata ?? [:]) { $1 }
-    // Only `Log` has this handler, and it always sets the key.
+    // Only `Log` uses this handler, and `Log` always sets the event key.
     let name = merged.removeValue(forKey: Log.eventKey)
     guard let name, let kind = Event(rawValue: "\(name)") else { return }
     var line = LogLine(writer.format, level: event.level, kind, message: "\(event.message)")

@@ -32,8 +32,8 @@ package struct LogLine {
   let format: Format
   private let bytesMax: Int
 
-  /// - Parameter bytesMax: above the default, a line may be interleaved with the output of other
-  ///   processes that write to the same pipe.
+  /// - Parameter bytesMax: the line's size limit. A line above the default limit may be interleaved
+  ///   with the output of other processes that write to the same pipe.
   package init(
     _ format: Format, level: Logging.Logger.Level, _ event: Event, message: String,
     bytesMax: Int = Self.bytesMax

@@ -15,14 +15,15 @@ package final class LogWriter: Sendable {
   package enum Style: Sendable {
     /// `ts` and the time in UTC (RFC 3339).
     case plain
-    /// `<N>`, the syslog priority, which journald removes (sd-daemon(3)). The journal adds its own
-    /// timestamp, so only JSON keeps `ts`: parsers get the same keys from every destination.
+    /// `<N>`, the syslog priority, which journald removes (sd-daemon(3)). logfmt omits `ts`,
+    /// because the journal adds a timestamp. JSON keeps `ts`, so that parsers always get the same
+    /// keys.
     case journal
   }
 
   private struct Queue {
     var lines: [[UInt8]] = []
-    /// Lines dropped after `lines`, because the queue was full.
+    /// How many lines were dropped because the queue was full. They came after those in `lines`.
     var overflow = 0
     /// Set by `stop`: how long to wait for the descriptor to become writable, in milliseconds.
     var stopTimeout: Int32?
@@ -166,7 +167,8 @@ package final class LogWriter: Sendable {
     return true
   }
 
-  /// Waits indefinitely before `stop`, and afterwards for its timeout.
+  /// Waits until the descriptor is writable. Once `stop` has been called, returns false after the
+  /// timeout given to `stop`.
   private func waitUntilWritable() -> Bool {
     while true {
       if let timeout = queue.withLock({ $0.stopTimeout }) {

@@ -116,8 +116,8 @@ package final class Counters<Label: Sendable>: Sendable {
     counts[Self.index(label)].load(ordering: .relaxed)
   }
 
-  /// An enum without payloads is stored as the index of its case, which `init` has checked. A
-  /// search in `allCases` would allocate an array for each request.
+  /// The index of a label's counter. An enum without payloads is stored as the index of its case,
+  /// as `init` asserts. Searching `allCases` instead would allocate an array for each request.
   @inlinable
   static func index(_ label: Label) -> Int {
     Int(unsafe unsafeBitCast(label, to: UInt8.self))
@@ -158,7 +158,7 @@ package final class DurationHistogram: Sendable {
     add(nanoseconds: duration.wholeNanoseconds)
   }
 
-  /// Adds a duration `times` times. This is faster than with a `Duration`, which has 128 bits.
+  /// Adds a duration `times` times. Plain nanoseconds are faster than the 128-bit `Duration`.
   package func add(nanoseconds length: Int64, times: UInt64 = 1) {
     var bucket = 0
     while bucket < Self.bounds.count, length > Self.bounds[bucket] * 1000 { bucket += 1 }

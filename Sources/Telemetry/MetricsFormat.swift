@@ -49,13 +49,14 @@ package enum MetricsFormat: Sendable {
 
   private static let total = "_total"
 
-  /// - Parameter collides: the name of a counter without its suffix is that of another family.
+  /// - Parameter collides: whether a counter's name without `_total` is another family's name.
   private func header(of family: MetricFamily, named name: String, collides: Bool) -> String {
     guard self == .openMetrics else {
       return "# HELP \(name) \(escaped(family.help))\n# TYPE \(name) \(family.kind.rawValue)\n"
     }
-    // In OpenMetrics only a counter's samples have the suffix, not its family. If that name is in
-    // use, the type must be `unknown`, so that the samples have the same names in both formats.
+    // In OpenMetrics, a counter's family is named without `_total`. If another family has that
+    // name, declare the counter as `unknown` under its full name. Its samples then have the same
+    // names in both formats.
     if family.kind == .counter, collides {
       return "# TYPE \(name) unknown\n# HELP \(name) \(escaped(family.help, quote: true))\n"
     }
@@ -79,7 +80,8 @@ func rendered(_ value: Double) -> String {
   return "\(value)"
 }
 
-/// Escapes a help text, or with `quote` the value of a label.
+/// Escapes backslashes and newlines in a help text or a label's value, and with `quote` also double
+/// quotes.
 private func escaped(_ text: String, quote: Bool = false) -> String {
   var result = ""
   for character in text.unicodeScalars {

@@ -20,11 +20,12 @@ package struct Traffic: Equatable, Sendable {
   package var passthrough: Passthrough?
 
   package struct Passthrough: Equatable, Sendable {
-    /// Open now, and of these the ones that wait for an active node.
+    /// The connections that are open now. `held` counts those that wait for an active node.
     package let connections: Int
     package let held: Int
     package let limit: Int
-    /// Since the start: all connections, and those that were closed without reaching a node.
+    /// The connections accepted since startup. `unserved` counts those closed without reaching a
+    /// node.
     package let accepted: UInt64
     package let unserved: UInt64
 

@@ -10,8 +10,8 @@ import Glibc
 package final class BufferPool {
   /// Fits two TLS records, or the responses to a pipelining client in one time slice.
   package static let blockBytes = 32 << 10
-  /// The maximum number of blocks that the pool keeps. More come back only after a time slice that
-  /// needed many, and are freed.
+  /// The maximum number of blocks that the pool keeps. If a time slice has used more, the extra
+  /// blocks are freed when they come back.
   private static let keptMax = 8
 
   package let faults: Faults
@@ -80,7 +80,7 @@ package final class BufferPool {
     return unsafe UnsafeMutableBufferPointer(start: lend(), count: Self.blockBytes)
   }
 
-  /// Recycles what `lendScratch` has returned, whose size shows where it came from.
+  /// Takes back memory from `lendScratch`. The size tells a pool block from a separate allocation.
   @usableFromInline
   func recycleScratch(_ scratch: UnsafeMutableBufferPointer<UInt8>, used: Int) {
     guard let base = scratch.baseAddress else { return }

@@ -3,10 +3,10 @@ import Glibc
 /// A queue of bytes for one connection: received bytes that are not processed yet, or bytes that
 /// are not sent yet. Confined to its worker's thread.
 ///
-/// It has memory only while it holds bytes: a block of the worker's pool during a time slice, and
-/// between time slices memory of its own, as large as its content; the receive buffer keeps 2 KiB
-/// more. So an idle connection uses no buffer memory, and a block with bytes in it belongs to one
-/// connection.
+/// The buffer has memory only while it holds bytes, so an idle connection uses none. During a time
+/// slice, the buffer borrows a block from the worker's pool. Between time slices, it keeps any
+/// remaining bytes in its own allocation of their size, plus 2 KiB for a receive buffer. A block
+/// that holds bytes belongs to one connection.
 ///
 /// This class checks by itself (`isBorrowed`) that its bytes do not change while they are in use,
 /// because release builds do not have Swift's exclusivity checks.
@@ -19,8 +19,8 @@ package final class ByteBuffer {
   /// The maximum number of bytes it holds, and so the most that a peer can make this process store
   /// in it.
   private let bytesMax: Int32
-  // Nil, a block lent by the pool, or memory of this buffer's own: `release` gives back or frees
-  // it.
+  // The memory: a block lent by the pool, or this buffer's own allocation; nil while the buffer is
+  // empty. `release` returns or frees it.
   private var base: UnsafeMutablePointer<UInt8>?
   // 32 bits save memory, because each idle connection has two of these buffers. No buffer comes
   // near 2 GiB.

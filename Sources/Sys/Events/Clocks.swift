@@ -19,7 +19,7 @@ package struct MonotonicTime: Comparable, Hashable, Sendable {
     left.nanoseconds < right.nanoseconds
   }
 
-  /// Explicit, because other modules would call `Comparable`'s through the runtime.
+  /// Defined here for speed: other modules would call `Comparable`'s default through the runtime.
   package static func >= (left: MonotonicTime, right: MonotonicTime) -> Bool { !(left < right) }
 
   package static func + (time: MonotonicTime, duration: Duration) -> MonotonicTime {
@@ -57,7 +57,7 @@ package struct Timeout: Comparable, Hashable, Sendable {
 
   package static let zero = Timeout(.zero)
 
-  /// Explicit, because other modules would call `Comparable`'s through the runtime.
+  /// Defined here for speed: other modules would call `Comparable`'s default through the runtime.
   package static func > (left: Timeout, right: Timeout) -> Bool { right < left }
 
   @inline(__always)

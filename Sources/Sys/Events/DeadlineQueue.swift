@@ -1,11 +1,12 @@
-/// The deadlines of many connections, one for each slot: a hashed timing wheel (Varghese and Lauck
-/// 1987, scheme 6).
+/// The deadlines of many connections, one for each connection slot: a hashed timing wheel (Varghese
+/// and Lauck 1987, scheme 6).
 ///
 /// To set, move or clear a deadline takes a few stores, and never allocates once the queue has
 /// grown to the largest slot. A deadline fires in the tick after it is due: up to
 /// `tickMilliseconds` late, never early.
 package final class DeadlineQueue {
-  /// By default, every deadline of a connection is 1 s or more; options allow 50 ms.
+  /// The wheel's resolution. A connection's timeouts are longer: 1 s or more by default, and at
+  /// least 50 ms with options.
   package static let tickMilliseconds: Int64 = 32
   private static let bucketCount = 1024
   private static let nothing: Int32 = -1
@@ -91,8 +92,7 @@ package final class DeadlineQueue {
   /// later than the next deadline; -1 if no deadline is set.
   package func sleepMilliseconds(now: MonotonicTime) -> Int32 {
     guard count > 0 else { return -1 }
-    // This ends: at least one bucket is occupied, and every bucket comes round within `bucketCount`
-    // ticks.
+    // The loop ends, because a bucket is occupied and the wheel wraps after `bucketCount` ticks.
     nextTick = max(nextTick, currentTick + 1)
     while buckets[Self.bucket(of: nextTick)] == Self.nothing { nextTick += 1 }
     let wait = nextTick * Self.tickMilliseconds - now.nanoseconds / 1_000_000

@@ -43,7 +43,8 @@ package struct PollEvent: Sendable {
 }
 
 extension Duration {
-  /// A timeout for `Poller.wait`, up to one millisecond longer; 0 if it has expired.
+  /// This duration as a timeout for `Poller.wait`: up to one millisecond longer, and never
+  /// negative.
   package var pollMilliseconds: Int32 {
     Int32(clamping: max(0, wholeNanoseconds / 1_000_000 + 1))
   }
@@ -97,7 +98,7 @@ package final class Poller {
   }
 
   /// - Parameter milliseconds: the longest wait; -1: no limit, 0: do not wait.
-  /// - Returns: the number of events, which `event` returns; 0 after a time-out or a signal.
+  /// - Returns: the number of events, or 0 after a timeout or a signal. Read each with `event`.
   /// - Throws: the error of epoll_wait(2), which only a bug can cause.
   package func wait(milliseconds: Int32) throws(SystemError) -> Int {
     count = 0

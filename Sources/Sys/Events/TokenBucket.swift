@@ -2,7 +2,7 @@
 package struct TokenBucket: Sendable {
   private let capacity: Int
   private let refill: Duration
-  /// When the bucket is full again; not in the future if it is full now.
+  /// The time at which the bucket will be full. Once that time has passed, the bucket is full.
   private var fullAt = MonotonicTime.zero
 
   package init(capacity: Int, refill: Duration) {

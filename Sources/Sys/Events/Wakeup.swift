@@ -12,7 +12,7 @@ package final class Wakeup: Sendable {
     descriptor = FileDescriptor(owning: fd)
   }
 
-  /// Borrowed, for a poller.
+  /// The descriptor for a poller. Do not close it.
   package var fileDescriptor: Int32 { descriptor.rawValue }
 
   /// Several signals before the next `clear` count as one.

@@ -1,19 +1,19 @@
 import CLinux
 import Glibc
 
-/// A file's access ACL (acl(5)), as the kernel stores it. The group's bits in such a file's mode are
-/// the ACL's mask, and not the permissions of the file's group.
+/// A file's access ACL (acl(5)), as the kernel stores it. The group's bits in such a file's mode
+/// are the ACL's mask, and not the permissions of the file's group.
 package struct ACL: Equatable, Sendable {
   /// The kernel's `XATTR_SIZE_MAX`.
   private static let bytesMax = 64 << 10
   /// `ACL_GROUP_OBJ`.
   private static let owningGroupTag: UInt8 = 4
 
-  /// A version of 4 bytes. Each entry then has a tag (2), permissions (2) and an ID (4), all
-  /// little-endian.
+  /// The stored layout: a 4-byte version, and then the entries. Each entry has a tag (2 bytes),
+  /// permissions (2) and an ID (4), all little-endian.
   private var bytes: [UInt8]
 
-  /// Nil if the file's owner, group and mode alone decide who may read it.
+  /// Reads the file's ACL; nil if the file has none, or its file system does not support ACLs.
   package init?(of file: borrowing FileDescriptor) throws(SystemError) {
     var buffer = [UInt8](repeating: 0, count: Self.bytesMax)
     // The kernel writes at most as many bytes as the array has.
@@ -26,7 +26,7 @@ package struct ACL: Equatable, Sendable {
     bytes = Array(buffer[..<count])
   }
 
-  /// Where the entry of the file's own group has its permissions.
+  /// The index in `bytes` of the owning group's permissions; nil if that entry is missing.
   private var owningGroupIndex: Int? {
     let entries = stride(from: 4, to: bytes.count - 7, by: 8)
     return entries.first { bytes[$0] == Self.owningGroupTag }.map { $0 + 2 }
@@ -47,7 +47,8 @@ package struct ACL: Equatable, Sendable {
     _ = try systemCall("fsetxattr") { unsafe clinux_set_acl(descriptor, bytes, bytes.count) }
   }
 
-  /// A new file has an ACL if its directory has a default ACL.
+  /// Removes the file's ACL, if any. Even a new file can have one, from its directory's default
+  /// ACL.
   package static func remove(from file: borrowing FileDescriptor) throws(SystemError) {
     guard try ACL(of: file) != nil else { return }
     let descriptor = file.rawValue

@@ -28,7 +28,8 @@ package func files(below root: String, entriesMax: Int) throws(SystemError) -> [
   return found
 }
 
-/// Sorted paths; at most one more than `countMax`.
+/// The sorted paths of a directory's entries. It stops at `countMax` + 1 entries, so the caller can
+/// tell that there are too many.
 package func entries(of path: String, countMax: Int) throws(SystemError) -> [String] {
   // The stream is used only here, and closed at the end.
   guard let directory = unsafe opendir(path) else { throw SystemError("opendir", code: errno) }

@@ -13,7 +13,7 @@ package final class DirectoryWatch: Sendable {
     descriptor = FileDescriptor(owning: fd)
   }
 
-  /// Borrowed, for a poller.
+  /// The descriptor for a poller. Do not close it.
   package var fileDescriptor: Int32 { descriptor.rawValue }
 
   /// Starts to watch a directory. A second call for the same directory changes nothing.
@@ -26,7 +26,7 @@ package final class DirectoryWatch: Sendable {
     return unsafe inotify_add_watch(descriptor.rawValue, directory, events) >= 0
   }
 
-  /// Discards the reported events. The owner checks the files themselves.
+  /// Discards the pending events. The caller must check the files to learn what has changed.
   package func clear() {
     var events = [UInt8](repeating: 0, count: 4096)
     // Each read writes at most `events.count` bytes into the array. EAGAIN ends the loop.

@@ -1,6 +1,7 @@
 import Glibc
 
-/// The absolute path without symbolic links; nil if there is no such file.
+/// The absolute path without symbolic links. Nil if realpath(3) fails for any reason, such as a
+/// missing file, a directory that this user cannot enter, or a loop of links.
 package func resolvedPath(_ path: String) -> String? {
   // realpath(3) allocates the result, which is copied before it is freed.
   guard let resolved = unsafe realpath(path, nil) else { return nil }
@@ -18,12 +19,12 @@ package func isDirectory(_ path: String) -> Bool {
 /// Whether the last name of the path is a symbolic link, even one that leads nowhere.
 package func isLink(_ path: String) -> Bool { symbolicLinkText(at: path) != nil }
 
-/// The path that a symbolic link holds; nil for any other file.
+/// The path that a symbolic link holds; nil if `path` is not a link, or cannot be read.
 ///
 /// - Parameter directory: where a relative path begins.
 func symbolicLinkText(at path: String, in directory: Int32 = AT_FDCWD) -> String? {
   var buffer = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
-  // readlinkat(2) leaves the array's last byte, so the text ends with a NUL.
+  // readlinkat(2) does not write the array's last byte, so the text ends with a NUL.
   let count = unsafe readlinkat(directory, path, &buffer, buffer.count - 1)
   return count > 0 ? String(untilNUL: buffer) : nil
 }

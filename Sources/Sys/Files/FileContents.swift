@@ -15,7 +15,7 @@ package final class FileContents {
 
     package var isMissing: Bool { self == .unreadable(ENOENT) }
 
-    /// It follows the path and a colon.
+    /// The text that a message puts after the path and a colon.
     package var description: String {
       switch self {
       case .unreadable(EACCES, let advice):
@@ -41,12 +41,13 @@ package final class FileContents {
   private let storage: UnsafeMutablePointer<UInt8>
   package let count: Int
 
-  /// Reads the whole file. It never blocks: anything but a regular file is rejected at once.
+  /// Reads the whole file. Anything but a regular file is rejected at once, so a FIFO cannot block
+  /// the caller.
   ///
   /// - Parameters:
   ///   - bytesMax: the maximum number of bytes that the file may have.
   ///   - followsLink: false if the path must not name a symbolic link (ELOOP).
-  ///   - advises: false if letting this user read the file is not the remedy for EACCES.
+  ///   - advises: whether an EACCES failure includes advice on giving this user read access.
   /// - Throws: `unreadable` also if the file grows meanwhile (EAGAIN).
   package convenience init(
     path: String, bytesMax: Int, followsLink: Bool = true, advises: Bool = true
@@ -55,17 +56,17 @@ package final class FileContents {
     try self.init(reading: descriptor, bytesMax: bytesMax)
   }
 
-  /// For a caller that needs to know more about the very file that it reads.
+  /// Reads an open file, so that the caller can inspect the same file through the descriptor.
   ///
-  /// - Parameter descriptor: fresh from `open`.
+  /// - Parameter descriptor: newly opened, with nothing read from it yet.
   package init(reading descriptor: borrowing FileDescriptor, bytesMax: Int) throws(Failure) {
     var status = stat()
     // The descriptor is open, and fstat fills `status` if it returns 0.
     if unsafe fstat(descriptor.rawValue, &status) != 0 { throw .unreadable(errno) }
     if let kind = Self.kind(ofSpecial: status.st_mode) { throw .notRegular(kind: kind) }
     if status.st_size > bytesMax { throw .tooLarge(bytesMax: bytesMax) }
-    // One byte more than the file has now, to notice if it grows meanwhile. The kernel's own files
-    // claim to have none.
+    // Allocate one extra byte, to notice if the file grows during the read. Files in /proc report a
+    // size of 0, so an empty file gets room for up to 4 MiB.
     let capacity = (status.st_size > 0 ? Int(status.st_size) : min(bytesMax, 4 << 20)) + 1
     let storage = UnsafeMutablePointer<UInt8>.allocate(capacity: capacity)
     var count = 0
@@ -106,7 +107,7 @@ package final class FileContents {
     }
   }
 
-  /// A private file of this user with these bytes, which the caller has read by other means.
+  /// Wraps bytes that the caller has already read, as if from a file of this user with mode 0600.
   package init(bytes: [UInt8], bytesMax: Int) throws(Failure) {
     if bytes.count > bytesMax { throw .tooLarge(bytesMax: bytesMax) }
     // The storage has room for all bytes, which are copied into it.

@@ -44,9 +44,11 @@ extension FileDescriptor {
     }
   }
 
-  /// Makes the kernel's table large enough for 65,536 descriptors, or for all that are allowed.
-  /// Call it before the first thread starts: later, each doubling stops the thread that needs it
-  /// for about 10 ms (synchronize_rcu in the kernel), and the first connection burst needs eight.
+  /// Grows the kernel's descriptor table to 65,536 entries, or to the soft limit if that is lower.
+  ///
+  /// Call it before the first thread starts. With several threads, each doubling of the table
+  /// stalls a thread for about 10 ms (synchronize_rcu in the kernel), and the first burst of
+  /// connections needs eight doublings.
   package static func growTable() {
     // If this fails, the table grows when it has to.
     let copy = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, Int32(min(countMaxNow, 1 << 16) - 1))

@@ -4,39 +4,42 @@ import Synchronization
 
 /// Keeps root from following another user's symbolic links to files that the user cannot reach.
 ///
-/// Whoever may write a directory can put a link in place of any entry, at any moment, and can rename
-/// root's own links. So below such a directory, root opens one name at a time and follows no link. A
-/// path with a link is opened with a group's rights instead, and the kernel decides.
+/// A directory is *shared* if a user other than root may write it. That user can replace any entry
+/// with a link at any moment, and can rename root's own links. So below a shared directory, root
+/// opens one name at a time and follows no link. If root meets a link, it opens the path with only
+/// the service group's rights, so the kernel denies what that group cannot read.
 ///
-/// Hard links are left to `fs.protected_hardlinks=1`, the default of Debian and RHEL. Files in the
-/// directory itself are not protected: its writer can read any of them, whatever its mode, by
-/// renaming the file to one that root backs up.
+/// Against hard links, this relies on `fs.protected_hardlinks=1`, the default of Debian and RHEL.
+/// Files in the shared directory itself are not protected: the user can read any of them, whatever
+/// its mode, by giving it the name of a file that root backs up.
 package struct LinkGuard: Sendable {
   package typealias Failure = FileContents.Failure
 
-  /// Owns no file, unlike `nobody`: Debian and systemd both leave this ID unused.
+  /// A user and group ID that owns no file, unlike `nobody`. Debian and systemd leave it unused.
   private static let nobodyElse: UInt32 = 65533
   private static let installed = Mutex<LinkGuard?>(nil)
 
-  /// Links elsewhere, and those that only root can have made, are followed as usual.
+  /// The guarded directory. Links outside it, and links that only root can have made, are followed
+  /// as usual.
   private let directory: String
   private let groupName: String
   private let groupID: gid_t
 
-  /// - Parameter groupID: nil if the group is missing. A link must then lead to a public file.
+  /// - Parameter groupID: nil if the group does not exist. A link's target must then be
+  ///   world-readable.
   package init(directory: String, groupName: String, groupID: UInt32?) {
     self.directory = directory
     self.groupName = groupName
     self.groupID = groupID ?? Self.nobodyElse
   }
 
-  /// From now on, this guards every `FileContents` of the process, and so every loader.
+  /// Makes this the process's guard. From now on, `FileContents` opens every path through it.
   package func install() { Self.installed.withLock { $0 = self } }
 
   /// open(2), through the installed guard if there is one.
   ///
-  /// - Parameter isForChange: the file is a directory in which root will write. The group's right to
-  ///   read is not enough then, and every link that another user can have made is refused.
+  /// - Parameter isForChange: true if `path` is a directory in which root will write. A link below
+  ///   a shared directory is then rejected, even if the group can read its target.
   package static func open(_ path: String, flags: Int32, isForChange: Bool = false) throws(Failure)
     -> FileDescriptor
   {
@@ -87,8 +90,8 @@ package struct LinkGuard: Sendable {
   ) throws(Failure) -> FileDescriptor {
     // The function only reads the string, and has done so when it returns.
     let result = unsafe clinux_open_as(Self.nobodyElse, groupID, path, flags)
-    // A thread's change of user resets the whole process's flag to fs.suid_dumpable (prctl(2)). The
-    // start has already warned if a sandbox forbids this call.
+    // Forbid core dumps again: a thread's change of user resets the process's dumpable flag to
+    // fs.suid_dumpable (prctl(2)). If a sandbox blocks this call, startup has already warned.
     try? forbidDumps()
     if result.file >= 0 { return FileDescriptor(owning: result.file) }
 
@@ -103,8 +106,9 @@ package struct LinkGuard: Sendable {
     throw .untrustedLink(UntrustedLink(path: link, sharedDirectory: sharedDirectory, cause: cause))
   }
 
-  /// The first directory on the way to `path` that is in or below `directory`, and that a user other
-  /// than root may write; and the names that follow it. No such user can change the way up to there.
+  /// Finds the first shared directory on `path` that is `directory` or below it. Returns its path
+  /// and the remaining names, or nil if the walk reaches no such directory. Users of a shared
+  /// directory cannot change the path up to that point.
   private func firstSharedDirectory(on path: String, followsLastLink: Bool) throws(Failure)
     -> (path: String, rest: [String])?
   {
@@ -143,7 +147,8 @@ package struct LinkGuard: Sendable {
 extension stat {
   fileprivate var isLink: Bool { st_mode & S_IFMT == S_IFLNK }
 
-  /// With an ACL, the group's bits are the most that any named user or group may do (acl(5)).
+  /// Whether this is a directory that a user other than root may write. This covers ACLs too,
+  /// because the group's bits limit what any named user or group may do (acl(5)).
   fileprivate var isSharedDirectory: Bool {
     st_mode & S_IFMT == S_IFDIR && (st_uid != 0 || st_mode & (S_IWGRP | S_IWOTH) != 0)
   }

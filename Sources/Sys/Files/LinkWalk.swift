@@ -1,5 +1,5 @@
-/// The names that are left while a path is resolved, as in path_resolution(7). The caller looks at each
-/// name, and reports those that are symbolic links.
+/// Tracks the remaining names while a path is resolved (path_resolution(7)). The caller takes each
+/// name with `next`, and calls `follow` if the name is a symbolic link.
 struct LinkWalk {
   private static let linksMax = 40
 
@@ -10,7 +10,8 @@ struct LinkWalk {
 
   mutating func next() -> String? { rest.isEmpty ? nil : rest.removeFirst() }
 
-  /// Continues with a link's target, which begins at the root if it is absolute.
+  /// Puts a link's target before the remaining names. If the target is absolute, the caller must go
+  /// back to the root directory.
   ///
   /// - Returns: false after too many links.
   mutating func follow(_ target: String) -> Bool {

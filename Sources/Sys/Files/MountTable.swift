@@ -1,14 +1,14 @@
-/// Tells the file system of an open file from /proc alone. Unlike fstatfs(2), that never waits for the
-/// file system.
+/// Looks up an open file's file system type in /proc. Unlike fstatfs(2), this does not block if the
+/// file system hangs.
 struct MountTable {
   private var types: [Substring: Substring] = [:]
 
-  /// As mount(8) prints it; nil without /proc.
+  /// The type as mount(8) prints it; nil if /proc does not report it.
   mutating func fileSystemType(of file: borrowing FileDescriptor) -> Substring? {
     let words = kernelText(in: "/proc/self/fdinfo/\(file.rawValue)")?.split(
       whereSeparator: \.isWhitespace)
     guard let id = words?.drop(while: { $0 != "mnt_id:" }).dropFirst().first else { return nil }
-    // An automount may have appeared since the last reading.
+    // Read the table again for an unknown mount: an automount may have appeared.
     if types[id] == nil {
       let table = try? FileContents(path: "/proc/self/mountinfo", bytesMax: 4 << 20)
       types = Self.types(in: table?.text ?? "")
@@ -16,7 +16,8 @@ struct MountTable {
     return types[id]
   }
 
-  /// By mount ID. In proc_pid_mountinfo(5), a lone `-` ends the optional fields, and the type follows.
+  /// Maps each mount ID to its file system type. The type follows the lone `-` that ends the
+  /// optional fields (proc_pid_mountinfo(5)).
   static func types(in mountInfo: String) -> [Substring: Substring] {
     var types: [Substring: Substring] = [:]
     for line in mountInfo.split(separator: "\n") {

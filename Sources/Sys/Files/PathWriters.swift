@@ -1,7 +1,7 @@
 import Glibc
 
-/// Who, beside root, can change where a path leads. This decides whether root may copy the file at
-/// that path while nobody watches.
+/// Collects who, besides root, can change where a path leads. `PathWalk` reports each directory and
+/// link on the path. The result decides whether root may copy the file unattended, as in a sync.
 package struct PathWriters {
   package enum Refusal: Equatable, Sendable, CustomStringConvertible {
     case everyoneMayWrite(directory: String)
@@ -29,7 +29,8 @@ package struct PathWriters {
 
   init() {}
 
-  /// With an ACL, the group's bits are the most that any named user or group may do (acl(5)).
+  /// Records who may write a directory on the path. This covers ACLs too, because the group's bits
+  /// limit what any named user or group may do (acl(5)).
   mutating func enter(directory: String, owner: UInt32, mode: UInt32) {
     if owner != 0 { owners.insert(owner) }
     if mode & S_IWGRP != 0 { hasGroup = true }
@@ -40,7 +41,10 @@ package struct PathWriters {
     if hasGroup || !owners.isEmpty { untrustedLink = untrustedLink ?? link }
   }
 
-  /// Through a link, a user could have root copy any key of the host. So the file must be that user's.
+  /// Why root must not copy the file; nil if it may.
+  ///
+  /// A user who can make a link could have root copy any key on the host. So such a link is
+  /// accepted only if just one user can have made it, and that user owns the file.
   func refusal(ofFileOwnedBy owner: UInt32) -> Refusal? {
     if let publicDirectory { return .everyoneMayWrite(directory: publicDirectory) }
     guard let link = untrustedLink else { return nil }

@@ -1,7 +1,7 @@
 import Glibc
 
-// A file that this process cannot read often belongs to Vault or Consul. So a printed command never
-// replaces another file, and never takes a group's access away.
+// These functions word the remedies for wrong file permissions. The file often belongs to Vault or
+// Consul, so an advised command never replaces another file or takes a group's access away.
 
 private let serviceDirectory = "/etc/vault-redirector"
 
@@ -12,10 +12,11 @@ func permissionAdvice(for path: String) -> String {
   return "it has \(ownership(status)); " + remedy(for: path, status, .read, identity)
 }
 
-/// How to close a secret to other users, without locking out a service that reads it as one of them.
+/// Advice on removing a secret's permissions for "others", without locking out a service that
+/// depends on those permissions.
 package func restrictionAdvice(for path: String) -> String {
   let restriction = "chmod o= \(word(path))"
-  // Root only checks the file for the service, whose user it does not know.
+  // Root gets general advice: it checks the file for the service, whose user it does not know.
   guard geteuid() != 0, let status = status(of: path) else {
     return "give the service and its other readers access through a group or an ACL, and only then "
       + "run `\(restriction)`"
@@ -27,7 +28,7 @@ package func restrictionAdvice(for path: String) -> String {
   return "check that no other program depends on that mode, and \(grant.text)"
 }
 
-/// As chmod(1) writes it, and as the owner's, the group's and the others' bits of a mode.
+/// A permission, both as chmod(1) letters and as mode bits for the owner, the group and others.
 private struct Permission {
   static let read = Permission(
     letters: "r", bits: 0o444,
@@ -37,11 +38,11 @@ private struct Permission {
 
   let letters: String
   let bits: mode_t
-  /// Follows the advice to grant it by an ACL.
+  /// A warning to append when the advice is to use an ACL.
   let aclCaution: String
 }
 
-/// Commands that give access, and what their reader must know.
+/// Commands that give access, and a note for the operator who runs them.
 private struct Grant {
   var commands: [String] = []
   var note = ""
@@ -49,7 +50,8 @@ private struct Grant {
   var text: String { "run `\(commands.joined(separator: " && "))`\(note)" }
 }
 
-/// The commands that would change something. Where there is none, the cause is not in the mode.
+/// Advises the commands that give this process the permission. If the mode already gives it, this
+/// lists other possible causes instead.
 private func remedy(
   for path: String, _ status: stat, _ permission: Permission, _ identity: ProcessIdentity
 ) -> String {
@@ -65,12 +67,12 @@ private func remedy(
 
   let grant = groupGrant(for: path, status, permission, identity)
   if grant.commands.isEmpty { return otherCauses }
-  // A hidden group may already be the service's.
+  // If a user namespace hides the file's group, that group may already be the service's.
   let mayBeGranted = missing & S_IRWXG == 0 && !Accounts.groups.isMapped(status.st_gid)
   return mayBeGranted ? "\(grant.text); if that does not help, \(otherCauses)" : grant.text
 }
 
-/// Gives the permission to the service's group. It has no command if the mode already does that.
+/// The commands that give the permission to the service's group; none if the group already has it.
 private func groupGrant(
   for path: String, _ status: stat, _ permission: Permission, _ identity: ProcessIdentity
 ) -> Grant {
@@ -86,7 +88,8 @@ private func groupGrant(
 
   let isRootsGroup = isGroupVisible && status.st_gid == 0
   let groupHasAccess = status.st_mode & S_IRWXG != 0
-  // A package such as Consul's gives its files back to its own user and group at each upgrade.
+  // Advise an ACL unless root owns the file: a package such as Consul's resets its files' owner and
+  // group at each upgrade, which would undo a chgrp.
   let isRootsFile = status.st_uid == 0
   if !isRootsFile || (groupHasAccess && !isRootsGroup) {
     return Grant(
@@ -96,8 +99,9 @@ private func groupGrant(
   return Grant(commands: ["chgrp \(group) \(file)"] + chmod, note: groupNote(identity))
 }
 
-/// The remedy is a copy in the service's directory. Opening another directory would expose its other
-/// files, and ProtectHome= would still hide it.
+/// Advice for a file below a directory that this process cannot enter. The usual remedy is a copy
+/// in the service's directory. Granting access to any other directory would expose its other files,
+/// and ProtectHome= could still hide it.
 private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity) -> String {
   let target = linkTarget(of: path)
   let closed = closedDirectory(above: target ?? path)
@@ -112,7 +116,7 @@ private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity
   }
   let isInServiceDirectory = parentDirectory(of: path) == serviceDirectory
   if let target, isInServiceDirectory {
-    // The target is the source: install(1) removes its destination first, which is this very link.
+    // Copy from the link's target, because install(1) first removes its destination, the link.
     let command = install(target, as: path)
     return "\(cause); replace the link by a copy, which is not renewed: \(command)"
   }
@@ -121,10 +125,11 @@ private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity
   return "\(advice): \(install(path, as: copy))"
 }
 
-/// Such as `/etc/vault-redirector/etc-consul.d-ca.pem`; nil if no path is known to be free.
+/// An unused path for an advised copy, such as `/etc/vault-redirector/etc-consul.d-ca.pem`; nil if
+/// none is known to be free, or if `path` may be a secret.
 ///
-/// The name has the whole path, because one report may advise copies of two files called `key.pem`,
-/// and because set-up may later write a `ca.pem` of its own.
+/// The name contains the original's whole path. One report may advise copies of two files called
+/// `key.pem`, and the setup command may later write a `ca.pem` of its own.
 private func freeCopyPath(for path: String) -> String? {
   guard redacted(path) == path else { return nil }
   let name = path.split(separator: "/").filter { $0 != "." && $0 != ".." }.joined(separator: "-")
@@ -170,7 +175,8 @@ private func status(of path: String) -> stat? {
   return unsafe stat(path, &status) == 0 ? status : nil
 }
 
-/// Such as `owner root, group adm, mode 640`, without what a user namespace hides.
+/// Text such as `owner root, group adm, mode 640`. It omits an owner or group that a user namespace
+/// hides.
 private func ownership(_ status: stat) -> String {
   func part(_ label: String, _ id: UInt32, in accounts: Accounts) -> String {
     accounts.isMapped(id) ? "\(label) \(accounts.name(of: id) ?? "\(id)"), " : ""

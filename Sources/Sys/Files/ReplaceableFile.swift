@@ -1,14 +1,15 @@
 import Glibc
 
-/// The checks before `replaceFile`. A wrong path could name a private key, or /dev/null.
+/// Checks to run before `replaceFile`, so that a mistyped path cannot destroy a private key or
+/// /dev/null.
 package enum ReplaceableFile {
   /// Why a file must not be replaced.
   package enum Refusal: Error, CustomStringConvertible {
-    /// What it holds is not known.
+    /// The file cannot be read, so its content is unknown.
     case unread(FileContents.Failure)
     case otherContent
 
-    /// It follows the path and a colon.
+    /// The text that a message puts after the path and a colon.
     package var description: String {
       switch self {
       case .unread(let failure): failure.description
@@ -37,9 +38,9 @@ package enum ReplaceableFile {
 
   /// Why this user cannot create a file at `path`; nil if it can.
   ///
-  /// - Parameter remedy: for a directory that does not exist.
+  /// - Parameter remedy: the advice to give if the directory does not exist.
   package static func directoryProblem(of path: String, remedy: String) -> String? {
-    // The last one is the file's own directory. access(2) only reads the string.
+    // `directories(of:)` lists the file's own directory last. access(2) only reads the string.
     guard let directory = directories(of: path).last, unsafe access(directory, W_OK | X_OK) != 0
     else { return nil }
     let code = errno

@@ -1,9 +1,11 @@
 import Glibc
 
-/// Who, beside root, decides what the file at a path contains. It sees each directory on the way.
+/// Collects who, besides root, can change the content of the file at a path. `PathWalk` reports
+/// each directory on the path.
 ///
-/// Owners and modes do not count below a closed directory of root's, such as /root: files that were
-/// unpacked or copied there often keep an owner who cannot reach them.
+/// A directory is *closed* if root owns it and only root and group 0 may enter it, like /root.
+/// Owners and modes below it are ignored: files that were unpacked or copied there often keep an
+/// owner who cannot reach them.
 struct RootsPath {
   private var writers = FileWriters()
   /// 1 in the first closed directory, 2 in its subdirectories, and so on; 0 outside.
@@ -15,7 +17,7 @@ struct RootsPath {
   mutating func enter(_ name: String, owner: UInt32, mode: UInt32, isClosed: Bool) {
     if name == "/" { closedDepth = 0 }
     if name == ".." {
-      // The walk has been through the parent.
+      // The parent's writers were handled when the walk first entered it.
       closedDepth = max(0, closedDepth - 1)
     } else if closedDepth > 0 {
       closedDepth += 1
@@ -25,7 +27,7 @@ struct RootsPath {
     }
   }
 
-  /// For a file in the last directory.
+  /// The writers of a file in the directory that was entered last, including those of its path.
   func writers(ofFileOwnedBy owner: UInt32, mode: UInt32) -> FileWriters {
     var all = writers
     if closedDepth == 0 { all.add(FileWriters(owner: owner, mode: mode)) }
@@ -38,10 +40,10 @@ package struct FileWriters: Equatable, Sendable {
   private var owners: Set<UInt32> = []
   private var includesGroupOrEveryone = false
 
-  /// Root alone.
+  /// No writer but root.
   package init() {}
 
-  /// Of one file or directory.
+  /// The writers of one file or directory, according to its owner and mode.
   package init(owner: UInt32, mode: UInt32) {
     if owner != 0 { owners = [owner] }
     includesGroupOrEveryone = mode & (S_IWGRP | S_IWOTH) != 0
@@ -52,7 +54,7 @@ package struct FileWriters: Equatable, Sendable {
     if other.includesGroupOrEveryone { includesGroupOrEveryone = true }
   }
 
-  /// - Parameter isTrusted: is asked of each owner but root.
+  /// Whether every writer is root or a trusted user. False if a group or everyone may write.
   package func areAll(_ isTrusted: (_ user: UInt32) -> Bool) -> Bool {
     !includesGroupOrEveryone && owners.allSatisfy(isTrusted)
   }

@@ -53,7 +53,7 @@ package func kernelText(in path: String) -> String? {
   try? FileContents(path: path, bytesMax: 64 << 10).text
 }
 
-/// The words of such a file that are unsigned numbers.
+/// The unsigned numbers in a file in /proc or /sys; empty if it cannot be read.
 package func kernelNumbers(in path: String) -> [UInt64] {
   (kernelText(in: path) ?? "").split(whereSeparator: \.isWhitespace).compactMap { UInt64($0) }
 }

@@ -2,8 +2,8 @@ import CLinux
 import Glibc
 
 /// The most memory that this process may use, and what sets that limit. It is the lowest of the
-/// machine's memory, the limits of the process's control groups, and what RLIMIT_AS and RLIMIT_DATA
-/// leave. Those two count mapped memory, most of which is never touched.
+/// machine's memory, the cgroup limits, and the room left under RLIMIT_AS and RLIMIT_DATA. These
+/// two resource limits count mapped memory, most of which is never touched.
 package struct MemoryLimit: Equatable, Sendable {
   package let bytes: UInt64
   /// What sets the limit: `the machine's memory`, a file of a control group, or the name of a
@@ -40,7 +40,8 @@ package struct MemoryLimit: Equatable, Sendable {
           limits.append(.init(bytes: bytes, source: file))
         }
       }
-      // In version 1 this includes the parents that a container cannot see, such as an ECS task.
+      // In cgroup version 1, `hierarchical_memory_limit` includes the limits of parent groups that
+      // a container cannot see, such as an ECS task's.
       let file = "\(directory)/memory.stat"
       let words = (kernelText(in: file) ?? "").split(whereSeparator: \.isWhitespace)
       let value = words.drop { $0 != "hierarchical_memory_limit" }.dropFirst().first
@@ -53,15 +54,14 @@ package struct MemoryLimit: Equatable, Sendable {
 
   /// Limits the arenas of malloc. Call it before the first thread starts.
   ///
-  /// - Parameter count: at least 1; nil for no limit. If RLIMIT_AS limits the address space, there
-  ///   is only one: each maps 64 MiB, touched or not, which would leave too little.
+  /// - Parameter count: at least 1; nil for no limit. If RLIMIT_AS is set, the limit is 1
+  ///   regardless, because each arena takes 64 MiB of address space even when unused.
   package static func limitArenas(to count: Int?) {
     guard let count = limit(RLIMIT_AS) == nil ? count : 1 else { return }
     clinux_limit_arenas(Int32(clamping: count))
   }
 
-  /// Gives memory that malloc has free back to the system (malloc_trim(3)). It costs the more, the
-  /// more there is.
+  /// Returns malloc's free memory to the system (malloc_trim(3)). More free memory takes longer.
   package static func returnFreeMemory() {
     clinux_return_free_memory()
   }
@@ -81,8 +81,7 @@ package struct MemoryLimit: Equatable, Sendable {
     return limit.rlim_cur == rlim_t.max ? nil : UInt64(limit.rlim_cur)
   }
 
-  /// The memory of this process now, in bytes: all that is mapped, what of that is in use, and what
-  /// of that is data; nil if /proc does not report it.
+  /// This process's mapped, resident and data memory, in bytes; nil if /proc does not report them.
   static func mappedBytes() -> (all: UInt64, resident: UInt64, data: UInt64)? {
     // Numbers of pages: all, resident, shared, text, libraries, data with stacks (proc(5)).
     let pages = kernelNumbers(in: "/proc/self/statm")

@@ -41,8 +41,8 @@ package func forbidDumps() throws(SystemError) {
   _ = try systemCall("prctl") { clinux_forbid_dumps() }
 }
 
-/// Opens /dev/null for each standard stream that is closed. Call it before anything else is opened:
-/// that would reuse the stream's file descriptor, and the log would be written into it.
+/// Opens /dev/null for each standard stream that is closed. Call it before opening anything else.
+/// Otherwise a file or socket could get the stream's descriptor, and receive the log.
 package func openStandardStreams() {
   var fd: Int32
   // open(2) returns the lowest free file descriptor, or -1 if a sandbox hides /dev/null.

@@ -2,7 +2,8 @@ import Glibc
 
 /// The users or the groups of this host, as this process sees them.
 ///
-/// Names come from the files alone: NSS may load libraries or use the network.
+/// Names come only from /etc/passwd and /etc/group, because NSS may load libraries or use the
+/// network.
 struct Accounts {
   static var users: Accounts { Accounts(names: "/etc/passwd", map: "/proc/self/uid_map") }
   static var groups: Accounts { Accounts(names: "/etc/group", map: "/proc/self/gid_map") }
@@ -12,7 +13,7 @@ struct Accounts {
 
   private init(names: String, map: String) {
     func lines(_ path: String) -> [Substring]? {
-      // Advice would read these files again.
+      // No permission advice here: making the advice reads these files, and would recurse.
       (try? FileContents(path: path, bytesMax: 1 << 20, advises: false))?.text.split(
         separator: "\n")
     }
@@ -24,7 +25,8 @@ struct Accounts {
   func name(of id: UInt32) -> String? { entries.first { $0[2] == "\(id)" }.map { String($0[0]) } }
   func id(of name: String) -> UInt32? { entries.first { $0[0] == name }.flatMap { UInt32($0[2]) } }
 
-  /// An ID that a user namespace does not map, as with PrivateUsers=, reads as `nobody`.
+  /// Whether the user namespace maps this ID. An unmapped ID, as with PrivateUsers=, is *hidden*:
+  /// it appears as `nobody`.
   func isMapped(_ id: UInt32) -> Bool {
     guard let ranges else { return true }
     return ranges.contains { fields in
@@ -38,7 +40,8 @@ struct Accounts {
 
 /// The effective user and groups.
 struct ProcessIdentity: CustomStringConvertible {
-  /// `SupplementaryGroups=` in the unit of the RPM, and in the other ones.
+  /// The groups that the packaged unit names in `SupplementaryGroups=`: the first in the RPM, and
+  /// the second elsewhere.
   private static let packagedGroups = ["vault-redirector-keys", "ssl-cert"]
 
   private let groups = Accounts.groups
@@ -53,7 +56,8 @@ struct ProcessIdentity: CustomStringConvertible {
 
   var hasHiddenGroups: Bool { !groupIDs.allSatisfy(groups.isMapped) }
 
-  /// The group to give a file that this process must read. It is a guess if groups are hidden.
+  /// The group that should own a file so that this process can read it. This is a guess if a user
+  /// namespace hides some of the process's groups.
   var readerGroup: String {
     let packaged = Self.packagedGroups.first { name in
       guard let id = groups.id(of: name) else { return false }
@@ -61,7 +65,8 @@ struct ProcessIdentity: CustomStringConvertible {
     }
     if let packaged { return packaged }
     if hasHiddenGroups { return "GROUP" }
-    // A dynamic user's own group has no entry, and its ID can change.
+    // Prefer a group that has a name. With DynamicUser=, the user's own group is not in /etc/group,
+    // and its ID can change.
     return groupIDs.compactMap(groups.name).first ?? "\(getegid())"
   }
 

@@ -5,8 +5,8 @@ import Glibc
 package final class ServiceManager: Sendable {
   private let socket: FileDescriptor
   private let address: UnixAddress
-  /// How long it waits for the next `WATCHDOG=1` before it kills the process; nil without a
-  /// watchdog (sd_watchdog_enabled(3)). Capped at a day, so that adding it to a time cannot
+  /// How long the manager waits for the next `WATCHDOG=1` before it kills the process; nil without
+  /// a watchdog (sd_watchdog_enabled(3)). Capped at a day, so that adding it to a time cannot
   /// overflow.
   package let watchdogTimeout: Duration?
 

@@ -21,11 +21,11 @@ package final class SignalReader: Sendable {
   /// Blocks `signals` until a `SignalReader` reads them, and ignores SIGPIPE, SIGXFSZ and SIGTTOU.
   /// Call it first in a program that one of these signals would end or stop.
   package static func block(_ signals: [Int32]) {
-    // A write then fails, which all writers handle: with EPIPE to a closed connection, and with
-    // EFBIG to a log file at the limit of its size (RLIMIT_FSIZE).
+    // With these signals ignored, a write fails instead of ending the process: with EPIPE on a
+    // closed connection, and with EFBIG on a log file at its size limit (RLIMIT_FSIZE).
     Glibc.signal(SIGPIPE, SIG_IGN)
     Glibc.signal(SIGXFSZ, SIG_IGN)
-    // Writing to the terminal from a background job would stop all threads (`stty tostop`).
+    // With `stty tostop`, SIGTTOU would stop a background job that writes to the terminal.
     Glibc.signal(SIGTTOU, SIG_IGN)
     change(SIG_BLOCK, signals)
   }
@@ -64,6 +64,6 @@ package final class SignalReader: Sendable {
     return Int32(bitPattern: info.ssi_signo)
   }
 
-  /// Borrowed, for a poller.
+  /// The descriptor for a poller. Do not close it.
   package var fileDescriptor: Int32 { descriptor.rawValue }
 }

@@ -14,11 +14,11 @@ package struct ActivatedSocket: Sendable {
   /// The name that its unit gives it (`FileDescriptorName=`).
   package let name: String
   package let kind: Kind
-  /// The address that it is bound to; nil for those of kind `other`.
+  /// The bound address; nil if the descriptor is not an IPv4, IPv6 or Unix socket.
   package let address: SocketAddress?
   let fileDescriptor: Int32
 
-  /// The first one, after the standard streams (SD_LISTEN_FDS_START).
+  /// The first passed descriptor, which follows the standard streams (SD_LISTEN_FDS_START).
   private static let firstDescriptor: Int32 = 3
   private static let variables = ["LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"]
 
@@ -34,7 +34,8 @@ package struct ActivatedSocket: Sendable {
     for variable in variables { _ = unsafe unsetenv(variable) }
     let names = (environment["LISTEN_FDNAMES"] ?? "").split(
       separator: ":", omittingEmptySubsequences: false)
-    // The first one that is not open is enough to report a wrong count, however large.
+    // Stop after the first descriptor that is not open. One is enough to report a wrong LISTEN_FDS,
+    // which may be huge.
     let last = (0..<count).first { fcntl(firstDescriptor + $0, F_GETFD) < 0 } ?? count - 1
     return (0...last).map { index in
       ActivatedSocket(

@@ -7,8 +7,8 @@ package final class ListeningSocket: Sendable {
   private let descriptor: FileDescriptor
   /// If port 0 was requested, this has the port that the kernel chose.
   package let address: SocketAddress
-  /// The service manager keeps the socket open for the next process. Connections that nobody
-  /// accepts wait there.
+  /// Whether the service manager passed this socket in. The manager keeps such a socket open, so
+  /// new connections wait in its queue for the next process.
   package let isSocketActivated: Bool
   /// The file of a Unix socket that this process has made.
   private let file: SocketFile?
@@ -53,8 +53,8 @@ package final class ListeningSocket: Sendable {
   }
 
   /// - Parameters:
-  ///   - activated: a listening socket. Use each one once.
-  ///   - backlog, buffers: as above. They replace what the socket's unit sets.
+  ///   - activated: a listening socket. This takes ownership of it, so pass it only once.
+  ///   - backlog, buffers: as in `init(binding:)`. They override the socket unit's settings.
   package init(
     _ activated: ActivatedSocket, backlog: Int32, buffers: SocketBuffers? = nil
   ) throws(SystemError) {
@@ -63,7 +63,7 @@ package final class ListeningSocket: Sendable {
     _ = try systemCall("fcntl") { fcntl(descriptor.rawValue, F_SETFL, flags | O_NONBLOCK) }
     if activated.address?.family != .unix {
       try Self.prepareConnections(of: descriptor.rawValue, buffers, isNew: false)
-      // A socket filter outlives the process that attached it, and would drop our connections.
+      // Remove any socket filter that an earlier process has left: it would drop connections.
       try? setOption(descriptor.rawValue, SOL_SOCKET, SO_DETACH_FILTER, 0)
     }
     // On a listening socket, this changes only the length of the queue.
@@ -89,7 +89,7 @@ package final class ListeningSocket: Sendable {
     try buffers.apply(to: fd, isNew: isNew)
   }
 
-  /// Borrowed, for a poller.
+  /// The descriptor for a poller. Do not close it.
   package var fileDescriptor: Int32 { descriptor.rawValue }
 
   /// The length of the accept queue; 0 if the kernel does not report it.
@@ -108,7 +108,7 @@ package final class ListeningSocket: Sendable {
   package var drops: UInt32 {
     var counts = [UInt32](repeating: 0, count: 9)
     var length = socklen_t(4 * counts.count)
-    // The kernel writes at most `length` bytes. One that lacks the option leaves the zeros.
+    // The kernel writes at most `length` bytes. Without SO_MEMINFO, the counts stay 0.
     _ = unsafe getsockopt(descriptor.rawValue, SOL_SOCKET, SO_MEMINFO, &counts, &length)
     return counts[8]
   }
@@ -126,7 +126,8 @@ package final class ListeningSocket: Sendable {
   /// any thread.
   package func stop() {
     if isSocketActivated { return }
-    // First the file, because a socket that still listens is not replaced by another process.
+    // Remove the file while the socket still listens. Once it stops, another process may replace
+    // the file, and the replacement must not be removed.
     file?.remove()
     // This cannot fail on a listening socket. The descriptor stays open until its owner releases
     // it, because it may still be in a poller.
@@ -175,7 +176,7 @@ package final class ListeningSocket: Sendable {
   static func boundAddress(_ fd: Int32) throws(SystemError) -> SocketAddress {
     var storage = sockaddr_storage()
     var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
-    // As in `accept`.
+    // The kernel writes at most `length` bytes into the storage, which fits any address.
     let result = unsafe withUnsafeMutablePointer(to: &storage) { pointer in
       unsafe pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { address in
         unsafe getsockname(fd, address, &length)

@@ -67,7 +67,7 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
   package init?(sockaddr address: UnsafeRawPointer) {
     switch unsafe Int32(address.loadUnaligned(as: sa_family_t.self)) {
     case AF_INET:
-      // The family shows that this is a sockaddr_in, and below a sockaddr_in6.
+      // The family says which structure the pointer holds, here and for AF_INET6.
       let address = unsafe address.loadUnaligned(as: sockaddr_in.self)
       self.init(
         ipv4: UInt32(bigEndian: address.sin_addr.s_addr), port: UInt16(bigEndian: address.sin_port))
@@ -131,7 +131,8 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
 
   package var isUnspecified: Bool { family != .unix && high == 0 && low == 0 }
 
-  /// Passes the address to `body` in the form that system calls take; a Unix socket without a name.
+  /// Passes the address to `body` in the form that system calls take. `unix` is passed as an
+  /// unnamed Unix socket.
   func withSockaddr<Result>(
     _ body: (UnsafePointer<sockaddr>, socklen_t) throws(SystemError) -> Result
   ) throws(SystemError) -> Result {
@@ -181,7 +182,7 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     let domain = family == .ipv4 ? AF_INET : AF_INET6
     let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
     let descriptor = FileDescriptor(owning: try systemCall("socket") { socket(domain, type, 0) })
-    // With this, a process that binds the address at the same moment succeeds, too.
+    // SO_REUSEADDR lets a redirector that starts during this check bind the address too.
     try setOption(descriptor.rawValue, SOL_SOCKET, SO_REUSEADDR, 1)
     // The pointer is used only during the call.
     _ = unsafe try withSockaddr { (pointer, length) throws(SystemError) in

@@ -1,9 +1,9 @@
 import CLinux
 import Glibc
 
-/// What the kernel may buffer for one connection, in bytes as the kernel counts them, with its own
-/// overhead (socket(7)). It doubles the values of SO_SNDBUF and SO_RCVBUF, and does not tune
-/// buffers that were set.
+/// The sizes of one connection's kernel buffers, in bytes, including the kernel's overhead. The
+/// kernel doubles the values of SO_SNDBUF and SO_RCVBUF to allow for that overhead (socket(7)).
+/// Setting a size turns off that buffer's autotuning.
 ///
 /// Buffers normally have fixed sizes. With autotuning, a client that never reads would pin
 /// megabytes of kernel memory.
@@ -18,7 +18,7 @@ package struct SocketBuffers: Sendable, Equatable {
 
   package var totalBytes: Int { sendBytes + receiveBytes }
 
-  /// The sizes up to which the kernel tunes buffers. Where a sandbox hides them, they are the
+  /// The largest sizes that autotuning can reach. If a sandbox hides these limits, this returns the
   /// defaults of Linux 6.16 and later, which are the highest so far.
   package static var autotuningMax: SocketBuffers {
     func largest(_ name: String) -> Int? {
@@ -34,10 +34,11 @@ private enum Buffer: Int32 {
   case send = 1
   case receive = 2
 
-  /// SO_BUF_LOCK, which older headers lack. Before Linux 5.14, a fixed buffer stays fixed.
+  /// SO_BUF_LOCK, which older headers lack. Kernels before 5.14 lack the option too, so they cannot
+  /// turn a buffer's autotuning back on.
   static let lockOption: Int32 = 72
 
-  /// - Parameter bytes: nil lets the kernel tune it.
+  /// - Parameter bytes: the buffer's size, or nil for autotuning.
   func set(_ bytes: Int?, of fd: Int32) throws(SystemError) {
     if let bytes {
       let name = self == .send ? SO_SNDBUF : SO_RCVBUF
@@ -54,7 +55,7 @@ private enum Buffer: Int32 {
   }
 }
 
-/// Zero if the kernel does not know the option.
+/// The value of a socket option; 0 if the kernel does not know the option.
 private func socketOption(_ name: Int32, of fd: Int32) -> Int32 {
   var value: Int32 = 0
   var length = socklen_t(MemoryLayout<Int32>.size)
@@ -64,8 +65,8 @@ private func socketOption(_ name: Int32, of fd: Int32) -> Int32 {
 }
 
 extension SocketBuffers? {
-  /// Nil lets the kernel tune both buffers. It then bounds the bytes that are not sent yet, so that
-  /// the send buffer holds little more than the path does.
+  /// Sets the socket's buffer sizes. Nil selects autotuning, and limits the unsent bytes, so that
+  /// the send buffer holds little more than the bytes in flight.
   func apply(to fd: Int32, isNew: Bool) throws(SystemError) {
     if self == nil { try setOption(fd, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, 128 << 10) }
     guard self != nil || !isNew else { return }
@@ -74,27 +75,29 @@ extension SocketBuffers? {
   }
 }
 
-// These fail only on a broken connection, which the next read or write reports.
+// These methods throw no errors. A broken connection is reported by the next read or write.
 extension StreamSocket {
-  /// What a bulk transfer may leave unsent, and the receive window that it starts with.
+  /// The limit on a bulk transfer's unsent bytes, and also its initial receive window.
   private static let bulkBytes: Int32 = 1 << 20
   /// The largest buffer that SO_RCVBUF can set with the default of net.core.rmem_max.
   private static let settableBytesMax = 416 << 10
 
   private var receiveBufferBytes: Int { Int(socketOption(SO_RCVBUF, of: fileDescriptor)) }
 
-  /// - Parameter bytes: nil lets the kernel tune it.
+  /// - Parameter bytes: the buffer's size, or nil for autotuning.
   package func setSendBuffer(_ bytes: Int?) {
     try? Buffer.send.set(bytes, of: fileDescriptor)
     guard bytes == nil else { return }
-    // With less, the send queue of a fast path empties while this thread waits for a core.
+    // Allow `bulkBytes` of unsent data. With a lower limit, a fast network empties the send queue
+    // while this thread waits for a CPU.
     try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, Self.bulkBytes)
   }
 
-  /// Stops the receive buffer from growing. It never shrinks: the peer may fill the window that was
-  /// advertised, and the kernel would drop what no longer fits.
+  /// Stops the receive buffer from growing, but never shrinks it: the peer may fill the advertised
+  /// window, and the kernel would drop what no longer fits.
   ///
-  /// - Returns: its size; nil if it may still grow, as a large one does before Linux 5.14.
+  /// - Returns: the buffer's size; nil if it could not be frozen, as with a large buffer before
+  ///   Linux 5.14.
   package func freezeReceiveBuffer(atLeast minimum: Int) -> Int? {
     let size = max(minimum, receiveBufferBytes)
     do {
@@ -111,8 +114,9 @@ extension StreamSocket {
 
   package func autotuneReceiveBuffer() {
     try? Buffer.receive.set(nil, of: fileDescriptor)
-    // A window that lags behind the sender can end its slow start. SO_RCVLOWAT grows the buffer
-    // and, unlike SO_RCVBUF, leaves autotuning on (tcp_set_rcvlowat in the kernel).
+    // Grow the buffer now, because a small receive window can end the sender's slow start early.
+    // Raising SO_RCVLOWAT briefly does that and, unlike SO_RCVBUF, leaves autotuning on
+    // (tcp_set_rcvlowat in the kernel).
     try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, Self.bulkBytes)
     try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, 1)
   }

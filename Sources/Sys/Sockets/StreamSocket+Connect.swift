@@ -2,8 +2,8 @@ import CLinux
 import Glibc
 
 extension StreamSocket {
-  /// Begins a TCP connection, with the options of accepted ones. It is writable when it has connected
-  /// or failed.
+  /// Starts to connect, with the same TCP options as an accepted socket. The socket becomes
+  /// writable when the attempt succeeds or fails.
   package init(connectingTo address: SocketAddress) throws(SystemError) {
     let domain = address.family == .ipv4 ? AF_INET : AF_INET6
     let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
@@ -20,7 +20,7 @@ extension StreamSocket {
 
   /// False while it is still connecting.
   ///
-  /// - Throws: why it could not connect, or that the peer has closed already.
+  /// - Throws: the error of the attempt, or ECONNRESET if the connection is already closed.
   package func hasConnected() throws(SystemError) -> Bool {
     let info = try tcpInfo()
     if info.tcpi_state != TCP_CLOSE { return info.tcpi_state != TCP_SYN_SENT }
@@ -61,7 +61,7 @@ extension StreamSocket {
 
 /// When the kernel probes a silent peer, and gives up on it; see tcp(7).
 package struct Keepalive: Equatable, Sendable {
-  /// The last two are Linux's defaults.
+  /// The interval and the number of probes are Linux's defaults.
   package static let usual = Keepalive(idleSeconds: 60, intervalSeconds: 75, probes: 9)
   /// Finds a host that has lost power within three seconds.
   package static let fast = Keepalive(idleSeconds: 1, intervalSeconds: 1, probes: 2)

@@ -10,7 +10,7 @@ package struct StreamSocket: ~Copyable {
     self.descriptor = descriptor
   }
 
-  /// Borrowed, for a poller and for TLS.
+  /// The descriptor for a poller and for TLS. Do not close it.
   @inline(__always)
   package var fileDescriptor: Int32 { descriptor.rawValue }
 
@@ -44,9 +44,8 @@ package struct StreamSocket: ~Copyable {
   /// Whether the peer has closed or reset its side, even if its bytes are still unread.
   package var hasPeerFinished: Bool { isReadingShutDown(fileDescriptor) }
 
-  /// Whether the kernel has sent all bytes, so that none wait for the peer's receive window. Those
-  /// would be lost if the socket closed and the peer sent more, because the kernel would respond
-  /// with RST.
+  /// Whether the kernel has sent every byte that was written. Closing earlier can lose the unsent
+  /// bytes: if the peer then sends more, the kernel responds with RST and discards them.
   package var isFlushed: Bool {
     // This fails only for a Unix socket, whose bytes are on the peer's side at once.
     clinux_unsent(fileDescriptor) <= 0
@@ -61,7 +60,7 @@ package struct StreamSocket: ~Copyable {
       if result == 0 { return .endOfStream }
       let code = errno
       if code == EAGAIN { return .wouldBlock }
-      // A Unix socket copies the bytes nevertheless.
+      // A Unix socket ignores MSG_TRUNC, and needs a real buffer.
       if code == EFAULT { return discardCopy(of: bytes) }
       if code != EINTR { return .failed(SystemError("recv", code: code)) }
     }
@@ -69,8 +68,8 @@ package struct StreamSocket: ~Copyable {
 
   private func discardCopy(of bytes: Int) -> TransferResult {
     var copy = [UInt8](repeating: 0, count: bytes)
-    // recv(2) writes at most `bytes` bytes into the array, which are wiped. An interrupted call is
-    // made again at the next event.
+    // recv(2) writes at most `bytes` bytes into the array, which is then wiped. After EINTR, the
+    // caller tries again at the next poll event.
     let result = unsafe recv(fileDescriptor, &copy, bytes, 0)
     let code = errno
     unsafe explicit_bzero(&copy, bytes)
@@ -105,8 +104,8 @@ package struct StreamSocket: ~Copyable {
 
   /// Sends as much of `bytes` as the kernel accepts now. `bytes` must not be empty.
   ///
-  /// - Parameter withEnd: `shutdownWriting` follows at once. The kernel then keeps bytes that do
-  ///   not fill a segment, and sends them together with the end of the stream (MSG_MORE, send(2)).
+  /// - Parameter withEnd: true if the caller will call `shutdownWriting` next. The kernel then
+  ///   holds back a partial segment, and sends it together with the FIN (MSG_MORE, send(2)).
   @inline(__always)
   package func send(_ bytes: Span<UInt8>, withEnd: Bool = false) -> TransferResult {
     let flags = Int32(MSG_NOSIGNAL) | (withEnd ? Int32(MSG_MORE) : 0)
@@ -130,19 +129,19 @@ package struct StreamSocket: ~Copyable {
   }
 
   package func uncork() {
-    // As in `cork`.
+    // An error is ignored, as in `cork`.
     try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_CORK, 0)
   }
 
   /// Limits how long the kernel keeps unsent bytes of a closed socket for a peer that does not
   /// read. Without it, the kernel tries for minutes. Call it just before the close.
   ///
-  /// - Parameter timeout: counts from the peer's zero window (TCP_USER_TIMEOUT, tcp(7)); zero
-  ///   to discard the bytes at once, with a reset (SO_LINGER, socket(7)).
+  /// - Parameter timeout: how long the peer's receive window may stay closed (TCP_USER_TIMEOUT,
+  ///   tcp(7)). Zero discards the bytes at once, with a reset (SO_LINGER, socket(7)).
   package func limitLinger(to timeout: Timeout) {
     if isFlushed { return }
     if timeout > .zero {
-      // As in `cork`.
+      // An error is ignored, as in `cork`.
       try? setOption(
         fileDescriptor, Int32(IPPROTO_TCP), TCP_USER_TIMEOUT,
         Int32(clamping: max(1, timeout.nanoseconds / 1_000_000)))
@@ -178,7 +177,7 @@ package enum TransferResult: Equatable, Sendable {
 
 /// Whether the receiving side of a socket is shut down, or the socket is broken.
 func isReadingShutDown(_ fileDescriptor: Int32) -> Bool {
-  // POLLRDHUP, which Glibc's module lacks, has the same value.
+  // Glibc's module lacks POLLRDHUP, but EPOLLRDHUP has the same value.
   var event = pollfd(fd: fileDescriptor, events: Int16(EPOLLRDHUP.rawValue), revents: 0)
   // The kernel reads and writes one structure.
   return unsafe poll(&event, 1, 0) > 0

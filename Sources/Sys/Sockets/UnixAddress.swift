@@ -44,7 +44,7 @@ package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
   ) throws(SystemError) -> Result {
     var address = sockaddr_un()
     address.sun_family = sa_family_t(AF_UNIX)
-    // `bytes` is shorter than the path.
+    // `init` has checked that `bytes` fits into `sun_path`.
     unsafe withUnsafeMutableBytes(of: &address.sun_path) { unsafe $0.copyBytes(from: bytes) }
     let length = socklen_t(MemoryLayout<sockaddr_un>.size - Self.bytesMax + bytes.count)
     return unsafe try withUnsafePointer(to: &address) { (pointer) throws(SystemError) in
@@ -67,7 +67,7 @@ extension ListeningSocket {
     let descriptor = try Self.bind(address)
     let file = address.path.flatMap { SocketFile(path: $0) }
     do throws(SystemError) {
-      // Nobody can connect before listen(2), so nobody uses the mode that bind(2) has given it.
+      // Nobody can connect before listen(2), so the file's initial mode does no harm.
       if let file { _ = try systemCall("chmod") { unsafe chmod(file.path, 0o660) } }
       _ = try systemCall("listen") { listen(descriptor.rawValue, backlog) }
     } catch {
@@ -112,7 +112,7 @@ extension ListeningSocket {
     guard SocketFile(path: path) != nil else { return false }
     let client = try unixSocket()
     do throws(SystemError) {
-      // As in `bind`.
+      // The pointer is used only during the call.
       _ = unsafe try address.withSockaddr { (pointer, length) throws(SystemError) in
         try systemCall("connect") { unsafe connect(client.rawValue, pointer, length) }
       }

@@ -1,5 +1,5 @@
-/// `host`, `host:port`, `[address]` or `[address]:port`, split and not validated. Each reader has its
-/// own rules for the parts: a template has placeholders, and a listener may have no host.
+/// Splits `host`, `host:port`, `[address]` or `[address]:port`. It validates nothing, because each
+/// caller has its own rules: a template has placeholders, and a listener may have no host.
 package struct HostAndPort {
   /// As written, with any brackets.
   package let host: Substring

@@ -1,5 +1,5 @@
-/// A path or another value of the operator's, for a message. It is shown unless it can be a key or a
-/// token that was passed by mistake.
+/// Returns an operator's path or other value for use in a message. If the value may be a key or a
+/// token that was passed by mistake, returns a placeholder instead.
 package func redacted(_ text: String) -> String {
   let isPath = ["/", "./", "../"].contains { text.hasPrefix($0) }
   let words = text.split(separator: " ").map(String.init)
@@ -9,8 +9,9 @@ package func redacted(_ text: String) -> String {
   return mayBeSecret ? "[redacted: may be a key]" : text
 }
 
-/// The same in quotes, for a value that may be a URL: its user and password, its query and the value
-/// in `NAME=value` are left out too. With both `@` and a query, it is unclear where each part ends.
+/// Like `redacted`, but adds quotes and handles URLs. It also hides a user and password, a query,
+/// and the value in `NAME=value`. A value with both `@` and a query is hidden entirely, because it
+/// is unclear where each part ends.
 package func quoted(_ value: some StringProtocol) -> String {
   var text = String(value)
   let query = text.firstIndex { "?#=".contains($0) }.map { text.index(after: $0) }
@@ -24,8 +25,8 @@ package func quoted(_ value: some StringProtocol) -> String {
   return "'\(sanitized(redacted(text)))'"
 }
 
-/// Where a password could begin in an address without `@`: after the colon behind the host, unless
-/// a port is there.
+/// Where a password could begin in an address without `@`, such as `user:password`: after the
+/// colon. Nil if there is no such colon, or if only a port follows it.
 private func passwordStart(in text: String) -> String.Index? {
   let start = text.firstRange(of: "://")?.upperBound ?? text.startIndex
   let authority = text[start...].prefix { !"/?# ,".contains($0) }
@@ -50,7 +51,8 @@ package func looksLikeKey(_ text: String) -> Bool {
     && capitals + small + digits + bytes.count(where: "+/=".utf8.contains) == bytes.count
 }
 
-/// Vault's tokens, Consul's UUIDs, and anything with a run of letters and digits longer than words.
+/// Whether `text` looks like a Vault token or a Consul UUID, or has 20 or more letters and digits
+/// in a row.
 private func looksLikeToken(_ text: String) -> Bool {
   let runs = text.split { !$0.isLetter && !$0.isNumber }.map(\.count)
   return ["hvs.", "hvb.", "hvr."].contains(where: text.hasPrefix) || runs.contains { $0 >= 20 }
@@ -59,6 +61,6 @@ private func looksLikeToken(_ text: String) -> Bool {
 
 /// Whether a PEM block begins anywhere in `text` (RFC 7468 §2).
 package func hasPEMBlock(_ text: String) -> Bool {
-  // By bytes: `contains` would load the library of regular expressions at each start.
+  // Compare bytes, because `String.contains` would load the regex library at each startup.
   text.utf8.indices.contains { text.utf8[$0...].starts(with: "-----BEGIN".utf8) }
 }

@@ -1,7 +1,8 @@
-/// Text from outside, for a message: one line of at most 256 bytes, without query strings. Control
-/// characters become spaces, and whatever else is neither ASCII nor `isPlainLetter` becomes `?`.
+/// Makes untrusted text safe for a message: one line of at most 256 bytes, without query strings.
+/// Control characters become spaces. Non-ASCII characters become `?`, unless `isPlainLetter`.
 ///
-/// - Parameter secrets: they become `[token]`, before clipping could leave a part of one.
+/// - Parameter secrets: each is replaced with `[token]`. This happens before truncation, which
+///   could otherwise leave part of a secret visible.
 package func sanitized(_ text: some StringProtocol, hiding secrets: [String] = []) -> String {
   let words = masked(Array(text.utf8), secrets)
     .split(omittingEmptySubsequences: false) { $0 == 0x20 || $0 == 0x0A }
@@ -27,15 +28,16 @@ package func sanitized(_ text: some StringProtocol, hiding secrets: [String] = [
   return trimmed(result)
 }
 
-/// A clipped text, without a command in backticks that has lost its end: the rest of that command
-/// could name another file.
+/// Removes an unclosed command in backticks from the end of a truncated text. A truncated command
+/// is dangerous to run, because its path could name another file.
 func withoutOpenCommand(_ text: String) -> String {
   let backticks = text.indices.filter { text[$0] == "`" }
   guard !backticks.count.isMultiple(of: 2), let last = backticks.last else { return trimmed(text) }
   return trimmed(text[..<last])
 }
 
-/// The first 4 KiB. ASCII case is ignored, because Consul accepts a UUID in either.
+/// Replaces each secret with `[token]`, and stops after about 4 KiB of output. Matching ignores
+/// ASCII case, because Consul accepts a UUID in upper or lower case.
 private func masked(_ bytes: [UInt8], _ secrets: [String]) -> [UInt8] {
   func matches(_ left: UInt8, _ right: UInt8) -> Bool {
     left == right || (left ^ right == 0x20 && (0x61...0x7a).contains(left | 0x20))
@@ -75,7 +77,8 @@ package func trimmed(_ text: some StringProtocol) -> String {
   return String(scalars)
 }
 
-/// The items of `a,b`, `a, b,` or, unless they may contain white space, `a b`.
+/// Splits a list at commas, and also at white space if `splitsWords`. Items are trimmed, and empty
+/// items are dropped.
 package func listItems(_ text: String, splitsWords: Bool = true) -> [String] {
   text.split { $0 == "," || (splitsWords && $0.isWhitespace) }.map(trimmed).filter { !$0.isEmpty }
 }

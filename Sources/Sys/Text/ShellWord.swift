@@ -1,19 +1,20 @@
-/// Whether neither a shell nor systemd gives any character of it a meaning.
+/// Whether `text` needs no quoting: none of its characters is special to a shell or to systemd.
 package func isPlainWord(_ text: String) -> Bool {
-  // By scalar: a quote can be a part of a `Character` that counts as a letter or a number.
+  // Check scalars, because a quote can hide in a `Character` that counts as a letter or number.
   text.unicodeScalars.allSatisfy { scalar in
     scalar.properties.isAlphabetic || "0123456789_-+=@:,./".unicodeScalars.contains(scalar)
   }
 }
 
-/// `text` as one word of a shell command. It adds no backslash, which `systemctl status` would drop.
+/// `text` as one word of a shell command. It adds no backslash, which `systemctl status` would
+/// drop.
 package func shellWord(_ text: String) -> String {
   if !text.isEmpty, isPlainWord(text) { return text }
   return "'" + text.unicodeScalars.map { $0 == "'" ? #"'"'"'"# : String($0) }.joined() + "'"
 }
 
-/// The words of one line, which undoes `shellWord`. Quotes keep white space together and `#` begins a
-/// comment, as in a shell. No other character is special. Nil if a quote is not closed.
+/// Splits a line into words, which undoes `shellWord`. As in a shell, quotes keep white space in a
+/// word and `#` begins a comment. No other character is special. Nil if a quote is not closed.
 package func shellWords(in line: some StringProtocol) -> [String]? {
   var words: [String] = []
   var word: String?

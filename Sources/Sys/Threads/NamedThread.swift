@@ -74,15 +74,15 @@ package final class NamedThread: Sendable {
   }
 }
 
-/// Notices that a thread hangs: it calls `beat` in each loop iteration, and another thread calls
-/// `check` once a second. Counting these calls, and not seconds, raises no alarm after the whole
-/// process was paused.
+/// Detects a hung thread. The watched thread calls `beat` in each loop iteration, and another
+/// thread calls `check` once a second. It counts checks instead of seconds, so pausing the whole
+/// process raises no false alarm.
 package final class Heartbeat: Sendable {
   private let missed = Atomic(0)
   private let missedMax: Int
 
-  /// - Parameter missedMax: the thread hangs after more than this many calls of `check` without a
-  ///   `beat`.
+  /// - Parameter missedMax: how many checks may pass without a `beat` before the thread counts as
+  ///   hung.
   package init(missedMax: Int) {
     self.missedMax = missedMax
   }

@@ -1,7 +1,7 @@
 public import Synchronization
 
-/// A value that one thread publishes and other threads use. With `Latest`, they compare the
-/// generation at each use, and lock only after a change.
+/// A value that one thread publishes and other threads read. A reader that uses `Latest` takes the
+/// lock only after the value has changed.
 @usableFromInline
 package final class Published<Value: Sendable>: Sendable {
   // Declared before `current`, so that its offset does not depend on `Value`.
@@ -12,7 +12,7 @@ package final class Published<Value: Sendable>: Sendable {
     current = Mutex(value)
   }
 
-  /// The number of publications. A thread that reads it before `load` may load the same value
+  /// Increases with each publication. Read it before `load`: the reader may then load a value
   /// twice, but never misses a new one.
   @inline(__always)
   package var generation: UInt64 { count.load(ordering: .acquiring) }

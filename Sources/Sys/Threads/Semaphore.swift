@@ -1,6 +1,6 @@
 import Synchronization
 
-/// The limits that redirects and the passthrough port count against together.
+/// The limits that HTTP clients and passthrough clients share.
 package struct SharedLimits: Sendable {
   package let holds: Semaphore
   package let connectionsPerClient: PerClientSemaphore
