@@ -28,7 +28,8 @@ package enum Event: String, CaseIterable, Sendable {
   case loggingEnabled = "logging_enabled"
   case loggingDisabled = "logging_disabled"
   case logLinesDropped = "log_lines_dropped"
-  /// Nodes change too often to log each change. After 200 lines, one line per second is logged.
+  /// Nodes change too often to log each change. After a burst of 200 lines of one kind, such as
+  /// warnings, discovery logs one line of that kind per second.
   case logRateLimited = "log_rate_limited"
 
   // Clients

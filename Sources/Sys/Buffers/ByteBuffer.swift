@@ -4,8 +4,8 @@ import Glibc
 /// are not sent yet. Confined to its worker's thread.
 ///
 /// The buffer has memory only while it holds bytes, so an idle connection uses none. During a time
-/// slice, the buffer borrows a block from the worker's pool. Between time slices, it keeps any
-/// remaining bytes in its own allocation of their size, plus 2 KiB for a receive buffer. A block
+/// slice, the buffer usually borrows a block from the worker's pool. When the slice ends, any bytes
+/// left in the block move to an allocation of their size, plus 2 KiB for a receive buffer. A block
 /// that holds bytes belongs to one connection.
 ///
 /// This class checks by itself (`isBorrowed`) that its bytes do not change while they are in use,

@@ -18,7 +18,8 @@ package final class DirectoryWatch: Sendable {
 
   /// Starts to watch a directory. A second call for the same directory changes nothing.
   ///
-  /// - Returns: false if it cannot be watched: it does not exist, or the user has no watches left.
+  /// - Returns: false if the directory cannot be watched, as when it is missing or unreadable, or
+  ///   the user has no watches left.
   package func add(_ directory: String) -> Bool {
     let events = UInt32(
       IN_CLOSE_WRITE | IN_MOVED_TO | IN_CREATE | IN_DELETE | IN_ATTRIB | IN_ONLYDIR)

@@ -5,9 +5,9 @@ import Synchronization
 /// Keeps root from following another user's symbolic links to files that the user cannot reach.
 ///
 /// A directory is *shared* if a user other than root may write it. That user can replace any entry
-/// with a link at any moment, and can rename root's own links. So below a shared directory, root
-/// opens one name at a time and follows no link. If root meets a link, it opens the path with only
-/// the service group's rights, so the kernel denies what that group cannot read.
+/// with a link at any moment, and can rename root's own links. So below a shared directory in the
+/// guarded tree, root opens one name at a time and follows no link. If root meets a link, it opens
+/// the path with only the service group's rights, so the kernel denies what that group cannot read.
 ///
 /// Against hard links, this relies on `fs.protected_hardlinks=1`, the default of Debian and RHEL.
 /// Files in the shared directory itself are not protected: the user can read any of them, whatever
@@ -19,8 +19,8 @@ package struct LinkGuard: Sendable {
   private static let nobodyElse: UInt32 = 65533
   private static let installed = Mutex<LinkGuard?>(nil)
 
-  /// The guarded directory. Links outside it, and links that only root can have made, are followed
-  /// as usual.
+  /// The top of the guarded tree. Links outside the tree, and links that only root can have made,
+  /// are followed as usual.
   private let directory: String
   private let groupName: String
   private let groupID: gid_t
@@ -107,8 +107,8 @@ package struct LinkGuard: Sendable {
   }
 
   /// Finds the first shared directory on `path` that is `directory` or below it. Returns its path
-  /// and the remaining names, or nil if the walk reaches no such directory. Users of a shared
-  /// directory cannot change the path up to that point.
+  /// and the remaining names, or nil if the walk reaches no such directory. Within the guarded
+  /// tree, only root can change the path up to that point.
   private func firstSharedDirectory(on path: String, followsLastLink: Bool) throws(Failure)
     -> (path: String, rest: [String])?
   {

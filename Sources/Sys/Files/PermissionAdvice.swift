@@ -1,7 +1,8 @@
 import Glibc
 
 // These functions word the remedies for wrong file permissions. The file often belongs to Vault or
-// Consul, so an advised command never replaces another file or takes a group's access away.
+// Consul, so an advised command never replaces another file, and takes no group's access away
+// except for root's group.
 
 private let serviceDirectory = "/etc/vault-redirector"
 
@@ -72,7 +73,8 @@ private func remedy(
   return mayBeGranted ? "\(grant.text); if that does not help, \(otherCauses)" : grant.text
 }
 
-/// The commands that give the permission to the service's group; none if the group already has it.
+/// The commands that give the permission to the service's group; none if the file's group and mode
+/// already give it.
 private func groupGrant(
   for path: String, _ status: stat, _ permission: Permission, _ identity: ProcessIdentity
 ) -> Grant {
@@ -88,8 +90,9 @@ private func groupGrant(
 
   let isRootsGroup = isGroupVisible && status.st_gid == 0
   let groupHasAccess = status.st_mode & S_IRWXG != 0
-  // Advise an ACL unless root owns the file: a package such as Consul's resets its files' owner and
-  // group at each upgrade, which would undo a chgrp.
+  // Advise an ACL if root does not own the file: a package such as Consul's resets its files' owner
+  // and group at each upgrade, which would undo a chgrp. Also advise an ACL if a chgrp would lock
+  // out a group other than root's.
   let isRootsFile = status.st_uid == 0
   if !isRootsFile || (groupHasAccess && !isRootsGroup) {
     return Grant(

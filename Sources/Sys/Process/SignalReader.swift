@@ -22,7 +22,8 @@ package final class SignalReader: Sendable {
   /// Call it first in a program that one of these signals would end or stop.
   package static func block(_ signals: [Int32]) {
     // With these signals ignored, a write fails instead of ending the process: with EPIPE on a
-    // closed connection, and with EFBIG on a log file at its size limit (RLIMIT_FSIZE).
+    // closed connection, and with EFBIG on a log file at its size limit (RLIMIT_FSIZE). The code
+    // that writes handles these errors.
     Glibc.signal(SIGPIPE, SIG_IGN)
     Glibc.signal(SIGXFSZ, SIG_IGN)
     // With `stty tostop`, SIGTTOU would stop a background job that writes to the terminal.

@@ -126,8 +126,8 @@ package final class ListeningSocket: Sendable {
   /// any thread.
   package func stop() {
     if isSocketActivated { return }
-    // Remove the file while the socket still listens. Once it stops, another process may replace
-    // the file, and the replacement must not be removed.
+    // Remove the file while the socket still listens. After the shutdown, another process could
+    // replace the file just after `remove` has checked it, and would lose its new file.
     file?.remove()
     // This cannot fail on a listening socket. The descriptor stays open until its owner releases
     // it, because it may still be in a poller.

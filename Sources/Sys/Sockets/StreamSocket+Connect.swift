@@ -2,8 +2,8 @@ import CLinux
 import Glibc
 
 extension StreamSocket {
-  /// Starts to connect, with the same TCP options as an accepted socket. The socket becomes
-  /// writable when the attempt succeeds or fails.
+  /// Starts to connect, with an accepted socket's TCP options and autotuned buffers. The socket
+  /// becomes writable when the attempt succeeds or fails.
   package init(connectingTo address: SocketAddress) throws(SystemError) {
     let domain = address.family == .ipv4 ? AF_INET : AF_INET6
     let type = Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)

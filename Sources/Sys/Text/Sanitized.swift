@@ -1,5 +1,5 @@
 /// Makes untrusted text safe for a message: one line of at most 256 bytes, without query strings.
-/// Control characters become spaces. Non-ASCII characters become `?`, unless `isPlainLetter`.
+/// ASCII control characters become spaces. Non-ASCII characters become `?`, unless `isPlainLetter`.
 ///
 /// - Parameter secrets: each is replaced with `[token]`. This happens before truncation, which
 ///   could otherwise leave part of a secret visible.

@@ -1,4 +1,4 @@
-/// Whether `text` needs no quoting: none of its characters is special to a shell or to systemd.
+/// Whether `text` has only characters that are not special to a shell or to systemd.
 package func isPlainWord(_ text: String) -> Bool {
   // Check scalars, because a quote can hide in a `Character` that counts as a letter or number.
   text.unicodeScalars.allSatisfy { scalar in
