@@ -1,6 +1,6 @@
 /// The `event` key of a log line. Operators alert on it and tests wait for it, so a released name
 /// changes only with an upgrade step, while messages may change freely. The manual describes each
-/// one.
+/// event.
 package enum Event: String, CaseIterable, Sendable {
   // Process
   case starting
@@ -72,9 +72,9 @@ package enum Event: String, CaseIterable, Sendable {
   /// Requests go to the last target, `node`, instead of getting 503. That node may be active beyond
   /// a partition, or dead. `failover_completed` does not count these requests as `refused`.
   case fallbackStarted = "fallback_started"
-  /// Logged at startup, and for each new `reason`.
+  /// There is no target. Logged at startup, and for each new `reason`.
   case noActiveNode = "no_active_node"
-  /// With Consul, this is normal for a minute after an election.
+  /// Several nodes appear to be active. With Consul, this is normal for a minute after an election.
   case multipleActiveNodes = "multiple_active_nodes"
   case multipleClusters = "multiple_clusters"
   case lastKnownNode = "last_known_node"

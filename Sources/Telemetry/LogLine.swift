@@ -14,8 +14,8 @@ package struct LogLine {
     case json
   }
 
-  /// The default limit. With its timestamp and newline, a line is still an atomic write to a pipe
-  /// (PIPE_BUF, 4,096 bytes, pipe(7)).
+  /// The default limit on a line's size. With its timestamp and newline, such a line is still an
+  /// atomic write to a pipe (PIPE_BUF, 4,096 bytes, pipe(7)).
   package static let bytesMax = 4096 - 64
 
   /// The keys whose values are always integers. In JSON these are unquoted.
@@ -25,7 +25,7 @@ package struct LogLine {
     "refused", "requests", "status", "suppressed", "workers",
   ]
 
-  /// `LogWriter` derives the journal priority from it.
+  /// `LogWriter` derives the journal priority from this level.
   package let level: Logging.Logger.Level
   /// The line so far, without its time and newline, and in JSON without its braces.
   package private(set) var bytes: [UInt8] = []
@@ -51,7 +51,7 @@ package struct LogLine {
   ///
   /// - Parameter clip: the most bytes of the escaped value to show.
   package mutating func append(_ key: String, _ value: String, clip: Int = .max) {
-    // Reserves three dots, and in JSON a comma, a colon and four quotes.
+    // The 9 bytes are for three dots, and in JSON for a comma, a colon and four quotes.
     let capacity = min(clip, bytesMax - bytes.count - key.utf8.count - 9)
     if capacity < min(value.utf8.count, 8) { return }
     begin(key)
@@ -120,7 +120,8 @@ package struct LogLine {
     } else if !Self.isHidden(scalar) {
       bytes.append(contentsOf: UTF8.encode(scalar) ?? UTF8.encodedReplacementCharacter)
     } else {
-      // Above U+FFFF, this is a surrogate pair (RFC 8259 §7). logfmt parsers accept those too.
+      // A character above U+FFFF is escaped as a surrogate pair (RFC 8259 §7), which logfmt parsers
+      // accept too.
       for unit in String(scalar).utf16 {
         bytes += "\\u\(hexadecimal([UInt8(unit >> 8), UInt8(unit & 255)]))".utf8
       }

@@ -50,8 +50,8 @@ package final class LogWriter: Sendable {
     pending = try Wakeup()
   }
 
-  /// Returns `journal` where standard error is connected to the journal. JOURNAL_STREAM then has
-  /// its device and inode (systemd.exec(5)).
+  /// Returns `journal` if standard error is connected to the journal. JOURNAL_STREAM then holds
+  /// standard error's device and inode (systemd.exec(5)).
   package static func styleOfStandardError(journalStream: String?) -> Style {
     var status = stat()
     guard let journalStream, unsafe fstat(STDERR_FILENO, &status) == 0 else { return .plain }
@@ -132,7 +132,7 @@ package final class LogWriter: Sendable {
     }
   }
 
-  /// Writes a line that marks the gap, and resets `unreported` if that succeeds.
+  /// Logs how many lines were dropped, and resets `unreported` if that succeeds.
   private func reportDropped(_ unreported: inout Int, after isTorn: inout Bool) {
     if unreported == 0 { return }
     var line = LogLine(
@@ -190,7 +190,7 @@ package final class LogWriter: Sendable {
   private static func wait(for fd: Int32, _ event: Int32, milliseconds: Int32) -> Bool {
     var waiting = pollfd(fd: fd, events: Int16(event), revents: 0)
     while true {
-      // One entry, which poll(2) reads and fills.
+      // poll(2) reads and fills one entry.
       let ready = unsafe poll(&waiting, 1, milliseconds)
       if ready >= 0 || errno != EINTR { return ready > 0 }
     }

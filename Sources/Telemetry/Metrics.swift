@@ -61,7 +61,7 @@ package struct MetricSample: Sendable {
   /// are written.
   package let labels: [(name: String, value: String)]
   package let value: Double
-  /// Follows the family's name; only the samples of a histogram have one.
+  /// What follows the family's name, such as `_bucket`; empty except in a histogram.
   private(set) var suffix = ""
 
   package init(_ value: Double, _ labels: [(name: String, value: String)] = []) {
@@ -97,7 +97,7 @@ package final class Counters<Label: Sendable>: Sendable {
       "a label type must be an enum without payloads")
   }
 
-  /// A negative amount is for gauges only. Only the owning thread may call this.
+  /// Adds to a counter. A negative amount is for gauges only. Only the owning thread may call this.
   @inlinable
   package func add(_ label: Label, _ amount: Int = 1) {
     let index = Self.index(label)
@@ -105,13 +105,13 @@ package final class Counters<Label: Sendable>: Sendable {
     counts[index].store(value &+ UInt64(truncatingIfNeeded: amount), ordering: .relaxed)
   }
 
-  /// For gauges. Only the owning thread may call this.
+  /// Sets a gauge. Only the owning thread may call this.
   @inlinable
   package func set(_ label: Label, to value: Int) {
     counts[Self.index(label)].store(UInt64(value), ordering: .relaxed)
   }
 
-  /// Any thread may read it.
+  /// A counter's value. Any thread may read it.
   package subscript(label: Label) -> UInt64 {
     counts[Self.index(label)].load(ordering: .relaxed)
   }
@@ -138,7 +138,7 @@ extension Array {
   }
 }
 
-/// Buckets from 50 µs to 30 s. One thread adds to it, and any thread may read it.
+/// A histogram with buckets from 50 µs to 30 s. One thread adds to it, and any thread may read it.
 package final class DurationHistogram: Sendable {
   /// The upper bounds in microseconds. The last counter is for longer durations.
   private static let bounds: [Int64] = [
@@ -166,7 +166,7 @@ package final class DurationHistogram: Sendable {
     Self.add(UInt64(max(0, length)) &* times, to: nanoseconds)
   }
 
-  /// As in `Counters`: one thread writes, so that a load and a store are enough.
+  /// Adds with a plain load and store, which is safe because only one thread writes.
   private static func add(_ value: UInt64, to counter: borrowing Atomic<UInt64>) {
     counter.store(counter.load(ordering: .relaxed) &+ value, ordering: .relaxed)
   }

@@ -4,8 +4,8 @@ package enum MetricsFormat: Sendable {
   /// OpenMetrics 1.0.
   case openMetrics
 
-  /// OpenMetrics if the client weights it at least as high as plain text (RFC 9110 §12.5.1). A
-  /// client that accepts everything gets Prometheus' format.
+  /// Chooses OpenMetrics if the client weights it at least as high as plain text (RFC 9110
+  /// §12.5.1). A client that accepts everything gets Prometheus' format.
   ///
   /// - Parameter accept: the value of the `Accept` field; empty if there is none.
   package init(accept: String) {

@@ -45,7 +45,7 @@ package struct Traffic: Equatable, Sendable {
 package struct TrafficHistory: Sendable {
   private static let span: Duration = .seconds(60)
 
-  /// Never empty, the newest last.
+  /// The samples, oldest first. There is always at least one.
   private var samples: [(time: MonotonicTime, traffic: Traffic)]
 
   package init(since start: MonotonicTime) {

@@ -8,7 +8,8 @@ import Glibc
 /// after its request.
 @safe @usableFromInline
 package final class BufferPool {
-  /// Fits two TLS records, or the responses to a pipelining client in one time slice.
+  /// The size of a block. It fits two TLS records, or the responses to a pipelining client in one
+  /// time slice (a connection's share of one loop iteration).
   package static let blockBytes = 32 << 10
   /// The maximum number of blocks that the pool keeps. If a time slice has used more, the extra
   /// blocks are freed when they come back.
@@ -58,8 +59,7 @@ package final class BufferPool {
     }
   }
 
-  /// Lends memory to `body`, which must use what it writes there before it returns. The memory is
-  /// cleared afterwards.
+  /// Lends temporary memory to `body`. The memory is cleared when `body` returns.
   ///
   /// - Parameter bytes: the minimum free space in bytes; may be more than a block.
   @inlinable @inline(__always)

@@ -4,9 +4,9 @@ import Glibc
 /// are not sent yet. Confined to its worker's thread.
 ///
 /// The buffer has memory only while it holds bytes, so an idle connection uses none. During a time
-/// slice, the buffer usually borrows a block from the worker's pool. When the slice ends, any bytes
-/// left in the block move to an allocation of their size, plus 2 KiB for a receive buffer. A block
-/// that holds bytes belongs to one connection.
+/// slice (the connection's share of one loop iteration), the buffer usually borrows a block from
+/// the worker's pool. When the slice ends, any bytes left in the block move to an allocation of
+/// their size, plus 2 KiB for a receive buffer. A block that holds bytes belongs to one connection.
 ///
 /// This class checks by itself (`isBorrowed`) that its bytes do not change while they are in use,
 /// because release builds do not have Swift's exclusivity checks.
@@ -16,8 +16,7 @@ import Glibc
 @safe @usableFromInline
 package final class ByteBuffer {
   private let pool: BufferPool
-  /// The maximum number of bytes it holds, and so the most that a peer can make this process store
-  /// in it.
+  /// The most bytes that the buffer may hold. This limits the memory that a peer can tie up.
   private let bytesMax: Int32
   // The memory: a block lent by the pool, or this buffer's own allocation; nil while the buffer is
   // empty. `release` returns or frees it.
@@ -26,7 +25,8 @@ package final class ByteBuffer {
   // near 2 GiB.
   private var capacity: Int32 = 0
   private var start: Int32 = 0
-  /// Where the next byte goes. No byte from here on was written since the memory was acquired.
+  /// Where the next byte goes. The memory from here on is unwritten, so `release` need not clear
+  /// it.
   private var end: Int32 = 0
   private var isLent = false
   private var isBorrowed = false
@@ -63,7 +63,7 @@ package final class ByteBuffer {
   @usableFromInline
   func beginReading() -> (bytes: UnsafeBufferPointer<UInt8>, wasBorrowed: Bool) {
     defer { isBorrowed = true }
-    // start..<end is initialized, and every change of it is rejected while `isBorrowed`.
+    // start..<end is initialized, and those bytes cannot move or be freed while `isBorrowed`.
     let bytes = unsafe UnsafeBufferPointer(start: base.map { unsafe $0 + Int(start) }, count: count)
     return unsafe (bytes, isBorrowed)
   }
@@ -113,7 +113,7 @@ package final class ByteBuffer {
       guard isReserved else { return nil }
     }
     isBorrowed = true
-    // end..<capacity is owned or lent, and not in use.
+    // end..<capacity is within the buffer's memory, and holds no bytes yet.
     return unsafe UnsafeMutableBufferPointer(
       start: base.map { unsafe $0 + Int(end) }, count: min(freeBytes, permitted))
   }
@@ -142,10 +142,10 @@ package final class ByteBuffer {
     return appended != nil
   }
 
-  /// Call it at the end of a time slice. Gives a borrowed block back to the pool, and moves the
-  /// remaining bytes to memory of its own.
+  /// Gives a borrowed block back to the pool, and moves the remaining bytes to the buffer's own
+  /// allocation. Call it at the end of a time slice.
   ///
-  /// - Parameter spare: the free space to add there, in bytes.
+  /// - Parameter spare: the free space to add to that allocation, in bytes.
   @inline(__always)
   package func returnBlock(spare: Int) {
     if isLent { move(toCapacity: count + spare) }
@@ -171,8 +171,8 @@ package final class ByteBuffer {
     return true
   }
 
-  /// Moves the bytes to other memory: to a block of the pool if the buffer has none yet and a block
-  /// is large enough, else to memory of its own.
+  /// Moves the bytes to a pool block, if the buffer has no block yet and `newCapacity` fits in one.
+  /// Otherwise moves them to a new allocation.
   private func move(toCapacity newCapacity: Int) {
     guard !isBorrowed else {
       return pool.faults.report("a buffer moves while its bytes are in use")
@@ -200,7 +200,7 @@ package final class ByteBuffer {
     if isLent {
       unsafe pool.recycle(base, used: Int(end))
     } else {
-      // Memory of this buffer's own, allocated in `move`, with `end` bytes initialized.
+      // `move` allocated this memory, and its first `end` bytes are initialized.
       unsafe explicit_bzero(base, Int(end))
       unsafe base.deallocate()
     }

@@ -69,7 +69,7 @@ package struct Timeout: Comparable, Hashable, Sendable {
 extension Duration {
   /// At most 292 years.
   package var wholeNanoseconds: Int64 {
-    // Up to 9 seconds, this avoids a 128-bit division.
+    // Up to 9 seconds, the attoseconds fit in 64 bits, which avoids a 128-bit division.
     if let short = Int64(exactly: attoseconds) { return short / 1_000_000_000 }
     return Int64(attoseconds / 1_000_000_000)
   }
@@ -138,7 +138,7 @@ package struct Moment: Equatable, Sendable {
 
 /// Reads the clocks. Tests replace it with a fake.
 package struct TimeSource: Sendable {
-  /// May be called from any thread, like `monotonic`.
+  /// Any thread may call `now` and `monotonic`.
   package let now: @Sendable () -> Moment
   package let monotonic: @Sendable () -> MonotonicTime
 

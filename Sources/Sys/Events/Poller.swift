@@ -15,7 +15,7 @@ package struct Interest: OptionSet, Hashable, Sendable {
   package static let write = Interest(rawValue: 2)
   /// The peer has shut down its sending side (EPOLLRDHUP). Received bytes alone cause no event.
   package static let hangup = Interest(rawValue: 4)
-  /// Of several pollers that share the descriptor, an event wakes only one (EPOLLEXCLUSIVE).
+  /// If several pollers share the descriptor, an event need not wake them all (EPOLLEXCLUSIVE).
   package static let exclusive = Interest(rawValue: 8)
 
   var events: UInt32 {
@@ -114,7 +114,7 @@ package final class Poller {
     return count
   }
 
-  /// May return up to one millisecond after `end`.
+  /// Waits for events until `end`, or up to one millisecond longer.
   package func wait(until end: MonotonicTime) throws(SystemError) -> Int {
     try wait(milliseconds: (end - .now()).pollMilliseconds)
   }

@@ -15,14 +15,15 @@ package final class Wakeup: Sendable {
   /// The descriptor for a poller. Do not close it.
   package var fileDescriptor: Int32 { descriptor.rawValue }
 
-  /// Several signals before the next `clear` count as one.
+  /// Wakes the thread. Several signals before the next `clear` count as one.
   package func signal() {
     var one: UInt64 = 1
     // This fails only when the counter is full, and then the thread is woken anyway.
     _ = unsafe write(descriptor.rawValue, &one, 8)
   }
 
-  /// The woken thread must call this before it checks why it was woken.
+  /// Resets the signal. The woken thread must call this before it looks for work, or it could miss
+  /// a signal.
   package func clear() {
     var count: UInt64 = 0
     // EAGAIN means that there was no signal since the last call.

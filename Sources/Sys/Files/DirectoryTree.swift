@@ -1,6 +1,6 @@
 import Glibc
 
-/// The paths of all files in and below a directory, each file once however many links it has. Links
+/// The paths of all files in and below a directory. A file with several links is listed once. Links
 /// to directories are not followed, and subdirectories that cannot be read are listed as files.
 ///
 /// - Throws: the error of opendir(3), or E2BIG above `entriesMax` directory entries.

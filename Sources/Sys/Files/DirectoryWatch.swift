@@ -35,8 +35,8 @@ package final class DirectoryWatch: Sendable {
   }
 }
 
-/// The directories to watch for changes of a file: its own, and that of every symbolic link on its
-/// path, because any of these links may be replaced.
+/// The directories to watch for changes of a file. They are the directory of each symbolic link on
+/// the path, because a link may be replaced, and then the file's own directory.
 package func directories(of path: String) -> [String] {
   var found: [String] = []
   var walk = LinkWalk(path)

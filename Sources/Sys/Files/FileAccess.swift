@@ -9,7 +9,7 @@ package func resolvedPath(_ path: String) -> String? {
   return unsafe String(cString: resolved)
 }
 
-/// False for a link to a directory.
+/// Whether `path` is a directory; false for a link to a directory.
 package func isDirectory(_ path: String) -> Bool {
   var status = stat()
   // lstat(2) fills `status` if it returns 0.
@@ -35,8 +35,8 @@ package func pathNames(in path: String) -> [String] {
   return names.map { String(decoding: $0, as: UTF8.self) }.filter { $0 != "." }
 }
 
-/// Whether a user who owns nothing, and is only in this group, may read the file or directory at an
-/// absolute path. It goes by the modes alone, and not by ACLs.
+/// Whether membership of `group` alone lets a user read the file or directory at an absolute path.
+/// This checks the modes, and ignores ACLs.
 package func isReadable(_ path: String, byGroup group: String) -> Bool {
   let groupID = groupID(of: group)
   func allows(_ path: String, group groupBit: mode_t, others othersBit: mode_t) -> Bool {
@@ -50,5 +50,5 @@ package func isReadable(_ path: String, byGroup group: String) -> Bool {
     && allows(path, group: S_IRGRP, others: S_IROTH)
 }
 
-/// Nil if /etc/group has no such group.
+/// The ID of a group; nil if /etc/group has no such group.
 package func groupID(of name: String) -> UInt32? { Accounts.groups.id(of: name) }

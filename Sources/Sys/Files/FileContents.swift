@@ -8,7 +8,7 @@ package final class FileContents {
   package enum Failure: Error, Equatable, Sendable, CustomStringConvertible {
     /// A system call failed with this errno. `advice` has the cause of EACCES, and the remedy.
     case unreadable(Int32, advice: String? = nil)
-    /// It is a directory, a FIFO, a device or a socket, as `kind` says.
+    /// The path names a directory, a FIFO, a device or a socket, as `kind` says.
     case notRegular(kind: String)
     case tooLarge(bytesMax: Int)
     case untrustedLink(UntrustedLink)
@@ -48,7 +48,7 @@ package final class FileContents {
   ///   - bytesMax: the maximum number of bytes that the file may have.
   ///   - followsLink: false if the path must not name a symbolic link (ELOOP).
   ///   - advises: whether an EACCES failure includes advice on giving this user read access.
-  /// - Throws: `unreadable` also if the file grows meanwhile (EAGAIN).
+  /// - Throws: a `Failure`. A file that grows during the read is `unreadable` with EAGAIN.
   package convenience init(
     path: String, bytesMax: Int, followsLink: Bool = true, advises: Bool = true
   ) throws(Failure) {
@@ -128,7 +128,7 @@ package final class FileContents {
     unsafe storage.deallocate()
   }
 
-  /// Whether there is something else than a regular file at this path. It opens nothing.
+  /// Whether `path` exists but is not a regular file. This does not open the file.
   package static func isSpecial(_ path: String) -> Bool {
     var status = stat()
     // stat(2) fills `status` if it returns 0.
@@ -159,8 +159,8 @@ package final class FileContents {
 
 /// Replaces the file at `path`, or creates it. Only this user can read the new file (mode 0600).
 ///
-/// Everybody sees either the old file or the whole new one, also if several processes do this at
-/// once; the last one wins. After a power failure the file may be lost or empty, because nothing
+/// Readers see either the old file or the whole new one. If several processes replace the file at
+/// once, the last one wins. After a power failure the file may be lost or empty, because nothing
 /// waits for the disk (fsync(2)).
 ///
 /// - Throws: the error of the call that failed. The old file is then still there.
@@ -182,7 +182,8 @@ package func replaceFile(at path: String, with bytes: Span<UInt8>) throws(System
 /// Gives an existing file new content. Unlike `replaceFile`, it needs no new inode, and usually no
 /// new block, so it works on a full disk. A reader may see a mix of both contents.
 package func overwriteFile(at path: String, with bytes: Span<UInt8>) throws(SystemError) {
-  // open(2) only reads the string. O_TRUNC would give up the file's blocks before the write.
+  // open(2) only reads the string. O_TRUNC is left out, because it would free the disk blocks that
+  // the write needs.
   let flags = O_WRONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY
   let descriptor = FileDescriptor(owning: try systemCall("open") { unsafe open(path, flags) })
   try writeAll(bytes, to: descriptor)

@@ -2,7 +2,8 @@ import CLinux
 import Glibc
 import Synchronization
 
-/// Keeps root from following another user's symbolic links to files that the user cannot reach.
+/// Keeps root from following another user's symbolic links to files that the user cannot reach. It
+/// guards one directory tree, that of the service's files.
 ///
 /// A directory is *shared* if a user other than root may write it. That user can replace any entry
 /// with a link at any moment, and can rename root's own links. So below a shared directory in the
@@ -10,8 +11,8 @@ import Synchronization
 /// the path with only the service group's rights, so the kernel denies what that group cannot read.
 ///
 /// Against hard links, this relies on `fs.protected_hardlinks=1`, the default of Debian and RHEL.
-/// Files in the shared directory itself are not protected: the user can read any of them, whatever
-/// its mode, by giving it the name of a file that root backs up.
+/// Files in the shared directory itself are not protected. The user can rename any of them to a
+/// name that root backs up, and so read it whatever its mode.
 package struct LinkGuard: Sendable {
   package typealias Failure = FileContents.Failure
 
@@ -36,10 +37,11 @@ package struct LinkGuard: Sendable {
   /// Makes this the process's guard. From now on, `FileContents` opens every path through it.
   package func install() { Self.installed.withLock { $0 = self } }
 
-  /// open(2), through the installed guard if there is one.
+  /// Opens `path` like open(2), through the process's guard if `install` has set one.
   ///
-  /// - Parameter isForChange: true if `path` is a directory in which root will write. A link below
-  ///   a shared directory is then rejected, even if the group can read its target.
+  /// - Parameter isForChange: true if `path` is a directory in which root will write. A link that
+  ///   another user can have made is then rejected, even if the service's group can read its
+  ///   target.
   package static func open(_ path: String, flags: Int32, isForChange: Bool = false) throws(Failure)
     -> FileDescriptor
   {
@@ -106,9 +108,9 @@ package struct LinkGuard: Sendable {
     throw .untrustedLink(UntrustedLink(path: link, sharedDirectory: sharedDirectory, cause: cause))
   }
 
-  /// Finds the first shared directory on `path` that is `directory` or below it. Returns its path
-  /// and the remaining names, or nil if the walk reaches no such directory. Within the guarded
-  /// tree, only root can change the path up to that point.
+  /// Finds the first directory on `path` that is in the guarded tree and that a user other than
+  /// root may write. Returns its path and the remaining names; nil if the walk reaches no such
+  /// directory. Within the guarded tree, only root can change the path up to that point.
   private func firstSharedDirectory(on path: String, followsLastLink: Bool) throws(Failure)
     -> (path: String, rest: [String])?
   {

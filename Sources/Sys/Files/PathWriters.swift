@@ -6,7 +6,7 @@ package struct PathWriters {
   package enum Refusal: Equatable, Sendable, CustomStringConvertible {
     case everyoneMayWrite(directory: String)
     case linkOfSeveralUsers(link: String)
-    /// The one user who can have made the link does not own the file that it leads to.
+    /// Besides root, only `user` can have made the link, but `user` does not own the link's target.
     case linkToForeignFile(link: String, user: UInt32)
 
     package var description: String {
@@ -24,7 +24,7 @@ package struct PathWriters {
   private var owners: Set<UInt32> = []
   private var hasGroup = false
   private var publicDirectory: String?
-  /// The first link that another user than root can have made.
+  /// The first link on the path that a user other than root can have made.
   private var untrustedLink: String?
 
   init() {}

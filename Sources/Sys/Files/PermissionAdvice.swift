@@ -13,11 +13,12 @@ func permissionAdvice(for path: String) -> String {
   return "it has \(ownership(status)); " + remedy(for: path, status, .read, identity)
 }
 
-/// Advice on removing a secret's permissions for "others", without locking out a service that
-/// depends on those permissions.
+/// Advice on making a secret file inaccessible to "others" (`chmod o=`), without locking out a
+/// service that relies on that access.
 package func restrictionAdvice(for path: String) -> String {
   let restriction = "chmod o= \(word(path))"
-  // Root gets general advice: it checks the file for the service, whose user it does not know.
+  // As root, give general advice. Root checks the file on the service's behalf, and does not know
+  // the service's user.
   guard geteuid() != 0, let status = status(of: path) else {
     return "give the service and its other readers access through a group or an ACL, and only then "
       + "run `\(restriction)`"
@@ -131,8 +132,8 @@ private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity
 /// An unused path for an advised copy, such as `/etc/vault-redirector/etc-consul.d-ca.pem`; nil if
 /// none is known to be free, or if `path` may be a secret.
 ///
-/// The name contains the original's whole path. One report may advise copies of two files called
-/// `key.pem`, and the setup command may later write a `ca.pem` of its own.
+/// The name contains the original's whole path, to avoid collisions: one report may advise copies
+/// of two files called `key.pem`, and the setup command may later write a `ca.pem` of its own.
 private func freeCopyPath(for path: String) -> String? {
   guard redacted(path) == path else { return nil }
   let name = path.split(separator: "/").filter { $0 != "." && $0 != ".." }.joined(separator: "-")
@@ -151,7 +152,7 @@ private func groupNote(_ identity: ProcessIdentity) -> String {
 
 private func word(_ path: String) -> String { shellWord(redacted(path)) }
 
-/// Nil unless the path is a symbolic link.
+/// The path that a symbolic link points to; nil if `path` is not a link.
 private func linkTarget(of path: String) -> String? {
   guard let target = symbolicLinkText(at: path) else { return nil }
   return target.hasPrefix("/") ? target : "\(parentDirectory(of: path))/\(target)"
@@ -163,7 +164,7 @@ private func closedDirectory(above path: String) -> (path: String, cause: String
     let directory = String(path[..<slash])
     // access(2) only reads the string.
     guard unsafe access(directory, X_OK) != 0, let status = status(of: directory) else { continue }
-    // systemd hides a directory by mounting one without any permission over it.
+    // systemd hides a directory by mounting a directory with mode 000 over it.
     let cause =
       status.st_mode & 0o777 == 0
       ? "is closed to everybody, as by a unit's ProtectHome=" : "has \(ownership(status))"

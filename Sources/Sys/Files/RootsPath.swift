@@ -8,7 +8,8 @@ import Glibc
 /// owner who cannot reach them.
 struct RootsPath {
   private var writers = FileWriters()
-  /// 1 in the first closed directory, 2 in its subdirectories, and so on; 0 outside.
+  /// How deep the walk is in a closed directory, such as /root: 1 in that directory, 2 in its
+  /// subdirectories, and so on; 0 outside.
   private var closedDepth = 0
 
   /// - Parameters:

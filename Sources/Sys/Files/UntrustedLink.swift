@@ -5,8 +5,8 @@ package struct UntrustedLink: Equatable, Sendable, CustomStringConvertible {
     case forChange
     /// The kernel has denied the group access to the target, or to a directory on the way.
     case deniedToGroup(String)
-    /// The link was not tried as the group: the change of user failed, or openat2(2) is
-    /// unavailable.
+    /// Root could not try the link with the group's rights: the change of user failed, or
+    /// openat2(2) is unavailable.
     case cannotActAsGroup(String, errno: Int32)
     /// Any other error, such as a loop of links.
     case failedAsGroup(String, errno: Int32)

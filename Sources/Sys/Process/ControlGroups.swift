@@ -20,7 +20,7 @@ package struct ControlGroups {
       let isVersion2 = fields[0] == "0" && fields[1].isEmpty
       guard isVersion2 || fields[1].split(separator: ",").contains(controller) else { return [] }
       let root = isVersion2 ? mountPoint : "\(mountPoint)/\(controller)"
-      // A path with `..` leads out of the cgroup namespace, of which only the root is visible.
+      // A path with `..` leads out of the cgroup namespace, so use the namespace's root instead.
       var path = fields[2].split(separator: "/")
       if path.contains("..") { path = [] }
       return (0...path.count).reversed().map { count in
@@ -48,7 +48,8 @@ package func usableProcessors(groups: ControlGroups = .init()) -> Int {
   max(1, min(Int(clinux_processors()), groups.cpuLimit ?? .max))
 }
 
-/// A file in /proc or /sys; nil if it is missing, hidden by a sandbox, or longer than 64 KiB.
+/// The text of a file in /proc or /sys; nil if it is missing, hidden by a sandbox, or longer than
+/// 64 KiB.
 package func kernelText(in path: String) -> String? {
   try? FileContents(path: path, bytesMax: 64 << 10).text
 }

@@ -61,7 +61,8 @@ package struct MemoryLimit: Equatable, Sendable {
     clinux_limit_arenas(Int32(clamping: count))
   }
 
-  /// Returns malloc's free memory to the system (malloc_trim(3)). More free memory takes longer.
+  /// Returns malloc's free memory to the system (malloc_trim(3)). The time this takes grows with
+  /// the amount of free memory.
   package static func returnFreeMemory() {
     clinux_return_free_memory()
   }

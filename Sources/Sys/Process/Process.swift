@@ -14,14 +14,15 @@ package func processEnvironment() -> [String: String] {
   return variables
 }
 
-/// The arguments after the program's name. Swift's `CommandLine` reads them from /proc,
-/// and silently has none if that is not mounted.
+/// The arguments after the program's name. This avoids Swift's `CommandLine`, which silently
+/// returns no arguments if /proc is not mounted.
 package func processArguments() -> [String] {
   // argv ends with a null pointer, and never changes.
   Array(unsafe strings(clinux_arguments()).dropFirst())
 }
 
-/// Copies an array of C strings that ends with a null pointer, while nothing writes to it.
+/// Copies an array of C strings that ends with a null pointer. Nothing may change the array
+/// meanwhile.
 private func strings(_ list: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?) -> [String] {
   var strings: [String] = []
   while let text = unsafe list?[strings.count] { strings.append(unsafe String(cString: text)) }
@@ -55,7 +56,7 @@ package func writeToStandardOutput(_ text: String) throws(SystemError) {
   var rest = Array(text.utf8)[...]
   while !rest.isEmpty {
     var waiting = pollfd(fd: STDOUT_FILENO, events: Int16(POLLOUT), revents: 0)
-    // One entry, which poll(2) reads and fills. If it fails, write(2) reports why.
+    // poll(2) reads and fills one entry. If the stream is broken, write(2) reports the error.
     _ = unsafe poll(&waiting, 1, -1)
     // The bytes stay in place during the call.
     let count = try systemCall("write") {
@@ -73,7 +74,7 @@ package func writeToStandardError(_ text: String) {
   var rest = Array(text.utf8)[...]
   while !rest.isEmpty {
     var waiting = pollfd(fd: STDERR_FILENO, events: Int16(POLLOUT), revents: 0)
-    // One entry, which poll(2) reads and fills.
+    // poll(2) reads and fills one entry.
     guard unsafe poll(&waiting, 1, 1000) > 0 else { return }
     // A writable pipe accepts 4,096 bytes (PIPE_BUF, pipe(7)). The bytes stay in place during
     // the call. An error ends the loop, because there is nowhere else to report it.

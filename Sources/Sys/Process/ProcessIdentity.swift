@@ -49,7 +49,7 @@ struct ProcessIdentity: CustomStringConvertible {
 
   init() {
     var ids = [gid_t](repeating: 0, count: 64)
-    // getgroups(2) writes at most that many, and fails if there are more.
+    // getgroups(2) writes at most `ids.count` IDs, and fails if there are more groups.
     let count = unsafe getgroups(Int32(ids.count), &ids)
     groupIDs = [getegid()] + ids.prefix(max(0, Int(count))).filter { $0 != getegid() }
   }
@@ -70,8 +70,8 @@ struct ProcessIdentity: CustomStringConvertible {
     return groupIDs.compactMap(groups.name).first ?? "\(getegid())"
   }
 
-  /// In the form of id(1): `uid=999(vault) groups=998(vault),4(adm)`. Groups are left out if some
-  /// are hidden.
+  /// The identity as id(1) prints it: `uid=999(vault) groups=998(vault),4(adm)`. The groups are
+  /// left out if a user namespace hides any of them.
   var description: String {
     func named(_ id: UInt32, in accounts: Accounts) -> String {
       "\(id)" + (accounts.name(of: id).map { "(\($0))" } ?? "")

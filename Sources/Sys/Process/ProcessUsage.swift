@@ -11,7 +11,7 @@ package struct ProcessUsage: Sendable {
   package let descriptors: Int?
   package let descriptorsMax: Int
 
-  /// Reads it from the kernel. With many open descriptors this takes milliseconds.
+  /// Reads the usage from the kernel. With many open descriptors this takes milliseconds.
   package static func current() -> ProcessUsage {
     ProcessUsage(
       processorTime: .nanoseconds(nanosecondsNow(CLOCK_PROCESS_CPUTIME_ID)),

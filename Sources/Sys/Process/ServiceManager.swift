@@ -35,8 +35,8 @@ package final class ServiceManager: Sendable {
   package func notify(_ assignments: [String]) throws(SystemError) {
     let text = Array(assignments.joined(separator: "\n").utf8)
     let fd = socket.rawValue
-    // A manager that has restarted listens on a new socket, so each message names the address. The
-    // array and the address are readable during the call.
+    // Send to the address instead of connecting, because a manager that has restarted listens on a
+    // new socket. The array and the address are readable during the call.
     _ = unsafe try address.withSockaddr { (pointer, length) throws(SystemError) in
       try systemCall("sendto") { unsafe sendto(fd, text, text.count, 0, pointer, length) }
     }

@@ -19,7 +19,7 @@ package final class SignalReader: Sendable {
   }
 
   /// Blocks `signals` until a `SignalReader` reads them, and ignores SIGPIPE, SIGXFSZ and SIGTTOU.
-  /// Call it first in a program that one of these signals would end or stop.
+  /// Call it early, so that these signals cannot end or stop the process during startup.
   package static func block(_ signals: [Int32]) {
     // With these signals ignored, a write fails instead of ending the process: with EPIPE on a
     // closed connection, and with EFBIG on a log file at its size limit (RLIMIT_FSIZE). The code

@@ -1,7 +1,7 @@
 import Glibc
 
-/// A socket passed to this process by socket activation (sd_listen_fds(3)). The manager keeps it
-/// open: while no process serves it, clients wait.
+/// A socket passed to this process by socket activation (sd_listen_fds(3)). The service manager
+/// keeps the socket open, so clients wait while no process serves it.
 package struct ActivatedSocket: Sendable {
   package enum Kind: Sendable {
     case listening
@@ -22,10 +22,10 @@ package struct ActivatedSocket: Sendable {
   private static let firstDescriptor: Int32 = 3
   private static let variables = ["LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"]
 
-  /// The sockets passed to this process. Child processes do not inherit them: they close at
-  /// execve(2), and the variables are removed. Call it before the first thread starts.
+  /// The sockets passed to this process. So that no child process inherits them, this sets
+  /// close-on-exec and removes the `LISTEN_*` variables. Call it before the first thread starts.
   ///
-  /// - Parameter environment: as it was at the start.
+  /// - Parameter environment: the process's environment at startup.
   package static func all(environment: [String: String]) -> [ActivatedSocket] {
     guard environment["LISTEN_PID"].flatMap({ Int32($0) }) == getpid(),
       let count = environment["LISTEN_FDS"].flatMap({ Int32($0) }), count > 0
@@ -58,7 +58,7 @@ package struct ActivatedSocket: Sendable {
     }
   }
 
-  /// - Returns: nil if this is not a socket.
+  /// - Returns: the option's value; nil if the descriptor is not a socket.
   private static func option(_ name: Int32, of fileDescriptor: Int32) -> Int32? {
     var value: Int32 = 0
     var length = socklen_t(MemoryLayout<Int32>.size)

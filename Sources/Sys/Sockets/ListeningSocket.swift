@@ -5,12 +5,12 @@ import Glibc
 /// safe from any thread.
 package final class ListeningSocket: Sendable {
   private let descriptor: FileDescriptor
-  /// If port 0 was requested, this has the port that the kernel chose.
+  /// The bound address. If port 0 was requested, this has the port that the kernel chose.
   package let address: SocketAddress
   /// Whether the service manager passed this socket in. The manager keeps such a socket open, so
   /// new connections wait in its queue for the next process.
   package let isSocketActivated: Bool
-  /// The file of a Unix socket that this process has made.
+  /// The file of a Unix socket, if this process created it; otherwise nil.
   private let file: SocketFile?
 
   /// - Parameters:

@@ -7,8 +7,8 @@ package struct SocketAddress: Hashable, Sendable, CustomStringConvertible {
     case ipv4, ipv6, unix
   }
 
-  /// Stands for every Unix socket (unix(7)): the peer is a local process, and usually unnamed. Its
-  /// port is 0, which no IP socket has.
+  /// The one address that represents every Unix socket (unix(7)), whose peer is a local process and
+  /// usually unnamed. The port is 0, which no IP socket has.
   package static let unix = SocketAddress(family: .unix, high: 0, low: 0, port: 0, scope: 0)
 
   package let family: Family
@@ -242,7 +242,7 @@ package struct AddressBlock: Hashable, Sendable {
     self.prefix = prefix
   }
 
-  /// The port is ignored.
+  /// Whether the range contains `address`, whatever its port.
   package func contains(_ address: SocketAddress) -> Bool {
     guard address.family == base.family else { return false }
     let highMask = Self.mask(min(prefix, 64))

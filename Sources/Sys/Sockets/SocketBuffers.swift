@@ -29,7 +29,7 @@ package struct SocketBuffers: Sendable, Equatable {
   }
 }
 
-/// One of a socket's two buffers. The raw value is its bit in SO_BUF_LOCK.
+/// A socket's send or receive buffer. The raw value is its bit in SO_BUF_LOCK.
 private enum Buffer: Int32 {
   case send = 1
   case receive = 2

@@ -18,7 +18,7 @@ extension StreamSocket {
     self.init(descriptor: descriptor)
   }
 
-  /// False while it is still connecting.
+  /// Whether the socket has connected; false while the attempt is still in progress.
   ///
   /// - Throws: the error of the attempt, or ECONNRESET if the connection is already closed.
   package func hasConnected() throws(SystemError) -> Bool {
@@ -31,7 +31,7 @@ extension StreamSocket {
     throw SystemError("connect", code: code == 0 ? ECONNRESET : code)
   }
 
-  /// The kernel's smoothed estimate; zero if it has none.
+  /// The kernel's smoothed estimate of the round-trip time; zero if there is none.
   package var roundTripTime: Duration {
     guard let info = try? tcpInfo() else { return .zero }
     return .microseconds(info.tcpi_rtt)
@@ -63,7 +63,7 @@ extension StreamSocket {
 package struct Keepalive: Equatable, Sendable {
   /// The interval and the number of probes are Linux's defaults.
   package static let usual = Keepalive(idleSeconds: 60, intervalSeconds: 75, probes: 9)
-  /// Finds a host that has lost power within three seconds.
+  /// Detects within three seconds that a peer's host has lost power.
   package static let fast = Keepalive(idleSeconds: 1, intervalSeconds: 1, probes: 2)
 
   let idleSeconds: Int32

@@ -47,7 +47,8 @@ package struct StreamSocket: ~Copyable {
   /// Whether the kernel has sent every byte that was written. Closing earlier can lose the unsent
   /// bytes: if the peer then sends more, the kernel responds with RST and discards them.
   package var isFlushed: Bool {
-    // This fails only for a Unix socket, whose bytes are on the peer's side at once.
+    // The call fails only for a Unix socket, which counts as flushed: its bytes reach the peer at
+    // once.
     clinux_unsent(fileDescriptor) <= 0
   }
 
@@ -133,8 +134,8 @@ package struct StreamSocket: ~Copyable {
     try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_CORK, 0)
   }
 
-  /// Limits how long the kernel keeps unsent bytes of a closed socket for a peer that does not
-  /// read. Without it, the kernel tries for minutes. Call it just before the close.
+  /// Limits how long the kernel keeps a closed socket's unsent bytes if the peer does not read.
+  /// Without this limit, the kernel tries for minutes. Call it just before the close.
   ///
   /// - Parameter timeout: how long the peer's receive window may stay closed (TCP_USER_TIMEOUT,
   ///   tcp(7)). Zero discards the bytes at once, with a reset (SO_LINGER, socket(7)).

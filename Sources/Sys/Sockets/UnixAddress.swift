@@ -4,7 +4,7 @@ import Glibc
 /// The address of a Unix socket (unix(7)): a path, or `@` and a name in the abstract namespace.
 package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
   package let description: String
-  /// In the kernel's form: a name in the abstract namespace begins with a null byte.
+  /// The address in the kernel's form: a name in the abstract namespace begins with a null byte.
   private let bytes: [UInt8]
 
   /// Parses `/path` or `@name` of at most 107 bytes, the kernel's limit; nil for anything else.
@@ -27,7 +27,8 @@ package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
   /// Checks whether a process of this user could listen here, without changing any file. An
   /// existing socket is not an error, because it may belong to the process being replaced.
   ///
-  /// - Throws: EADDRINUSE if there is another kind of file, or why the directory is not writable.
+  /// - Throws: EADDRINUSE if the path is a file but not a socket, or the error of access(2) if the
+  ///   directory is not writable.
   package func check() throws(SystemError) {
     guard let path, SocketFile(path: path) == nil, let slash = path.utf8.lastIndex(of: 0x2F) else {
       return

@@ -1,7 +1,7 @@
 /// Splits `host`, `host:port`, `[address]` or `[address]:port`. It validates nothing, because each
 /// caller has its own rules: a template has placeholders, and a listener may have no host.
 package struct HostAndPort {
-  /// As written, with any brackets.
+  /// The host as written, with any brackets.
   package let host: Substring
   /// What follows the last colon outside brackets; nil without one.
   package let port: Substring?
@@ -19,7 +19,7 @@ package struct HostAndPort {
 
   package var isBracketed: Bool { host.hasPrefix("[") && host.hasSuffix("]") }
 
-  /// Without brackets.
+  /// The host without brackets.
   package var bareHost: String { String(isBracketed ? host.dropFirst().dropLast() : host) }
 
   /// Whether the host has brackets if, and only if, it has colons (RFC 3986 §3.2.2).

@@ -38,7 +38,8 @@ private func passwordStart(in text: String) -> String.Index? {
   return port.utf8.allSatisfy { (0x30...0x39).contains($0) } ? nil : port.startIndex
 }
 
-/// Whether a text is 40 or more digits of base64 that look random. A path has fewer capitals.
+/// Whether `text` is 40 or more base64 characters that look random. More than a tenth must be
+/// capitals, which rules out most paths.
 package func looksLikeKey(_ text: String) -> Bool {
   let bytes = text.utf8
   func count(_ range: ClosedRange<Unicode.Scalar>) -> Int {

@@ -1,5 +1,6 @@
 /// Makes untrusted text safe for a message: one line of at most 256 bytes, without query strings.
-/// ASCII control characters become spaces. Non-ASCII characters become `?`, unless `isPlainLetter`.
+/// ASCII control characters become spaces. Non-ASCII characters become `?`, except for letters that
+/// `isPlainLetter` accepts.
 ///
 /// - Parameter secrets: each is replaced with `[token]`. This happens before truncation, which
 ///   could otherwise leave part of a secret visible.
@@ -42,7 +43,7 @@ private func masked(_ bytes: [UInt8], _ secrets: [String]) -> [UInt8] {
   func matches(_ left: UInt8, _ right: UInt8) -> Bool {
     left == right || (left ^ right == 0x20 && (0x61...0x7a).contains(left | 0x20))
   }
-  // Longest first: one secret may begin with another.
+  // Try the longest secret first, because one secret may be a prefix of another.
   let secrets = secrets.map(\.utf8).filter { !$0.isEmpty }.sorted { $0.count > $1.count }
   var rest = bytes[...]
   var result = [UInt8]()
@@ -65,9 +66,9 @@ package func isPlainLetter(_ codePoint: UInt32) -> Bool {
   }
 }
 
-/// Without white space at both ends.
+/// `text` without leading and trailing white space.
 package func trimmed(_ text: some StringProtocol) -> String {
-  // ASCII first, since Unicode's tables are slow to load at startup.
+  // Check ASCII separately, because Unicode's tables are slow to load at startup.
   func isSpace(_ scalar: Unicode.Scalar) -> Bool {
     scalar.isASCII
       ? scalar == " " || ("\t"..."\r").contains(scalar) : scalar.properties.isWhitespace

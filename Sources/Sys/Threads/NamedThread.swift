@@ -44,7 +44,7 @@ package final class NamedThread: Sendable {
     return times.count > 1 ? .nanoseconds(times[0] &+ times[1]) : nil
   }
 
-  /// A second call returns at once.
+  /// Waits until the thread has ended. A second call returns at once.
   package func join() {
     let thread = thread.withLock { $0.take() }
     guard let thread else { return }
@@ -52,7 +52,7 @@ package final class NamedThread: Sendable {
     _ = pthread_join(thread, nil)
   }
 
-  /// Detaches the thread if it has not ended within `limit`.
+  /// Waits up to `limit` for the thread to end, and detaches the thread if it is still running.
   ///
   /// - Returns: whether the thread has ended. A second call returns true at once.
   package func join(within limit: Duration) -> Bool {

@@ -12,13 +12,13 @@ package final class Published<Value: Sendable>: Sendable {
     current = Mutex(value)
   }
 
-  /// Increases with each publication. Read it before `load`: the reader may then load a value
-  /// twice, but never misses a new one.
+  /// A counter that increases with each publication. A reader that reads the counter before it
+  /// calls `load` may load a value twice, but never misses a new value.
   @inline(__always)
   package var generation: UInt64 { count.load(ordering: .acquiring) }
 
-  /// Returns the value that was published last. It may wait for a publisher, but only for a few
-  /// assignments.
+  /// Returns the value that was published last. This may wait for the lock, which a publisher holds
+  /// for only a few assignments.
   @inlinable
   package func load() -> Value {
     current.withLock { $0 }
