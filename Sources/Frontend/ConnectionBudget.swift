@@ -6,9 +6,10 @@ package import Sys
 /// typical. With the default limits that is 208 KiB, 224 KiB with `--client-ca`, or 492 KiB with a
 /// passthrough port. The `connection_limit` event says which resource has set the limit.
 package struct ConnectionBudget: Equatable, Sendable {
-  /// A host without memory for this many has none for the program either.
+  /// A lack of memory does not lower the limit below this. A host with so little memory could not
+  /// run the program anyway.
   private static let connectionsMin = 64
-  /// For the program itself, a large response of Consul's, and what malloc keeps.
+  /// The least memory reserved for the program, a large Consul response, and what malloc keeps.
   private static let reservedBytesMin: UInt64 = 64 << 20
 
   package let connections: Int
@@ -46,10 +47,11 @@ package struct ConnectionBudget: Equatable, Sendable {
     }
   }
 
-  /// How many arenas malloc may have; nil for one for each thread.
+  /// How many arenas malloc may have; nil if each thread may have its own.
   ///
-  /// Each arena keeps its own peak until it is trimmed, and any worker may have had every slot. In
-  /// a small container on a large host, these peaks together would exceed the limit.
+  /// An arena keeps its peak memory until it is trimmed, and each worker may at some time have used
+  /// all connection slots. In a small container on a large host, the sum of these peaks would
+  /// exceed the memory limit.
   package func arenasMax(workers: Int) -> Int? {
     guard workers > 3, let memoryBytes else { return nil }
     let arenas = max(2, Int(memoryBytes >> 28))

@@ -7,7 +7,7 @@ package struct FrontendConfiguration: Sendable {
   package var limits: FrontendLimits
   package var accessLog: AccessLogMode
   package var log: Log
-  /// For the access log.
+  /// Writes the access log.
   package var logWriter: LogWriter
 
   package init(
@@ -34,13 +34,15 @@ package struct FrontendConfiguration: Sendable {
     if name == .public { return part }
     part.workers = 1
     part.limits.capacity.connections = limits.capacity.reservedConnections
-    // Operators and load balancers may share an address with clients.
+    // No limit per client, because operators and load balancers may share an address with clients.
     part.limits.capacity.connectionsPerClient = 0
-    // With so few slots, a grace would let a handful of idle connections block health checks.
+    // Evict without a grace period, or a few idle connections could fill the few slots and block
+    // health checks.
     part.limits.timeouts.evictionGrace = .zero
-    // A new connection gets one loop iteration before newer ones can evict it.
+    // Fill at most half of the slots per iteration, so that a new connection gets one iteration
+    // before newer ones can evict it.
     part.limits.budget.accepts = max(1, limits.capacity.reservedConnections / 2)
-    // Health checks are not pipelined.
+    // A short time slice is enough, because health checks are not pipelined.
     part.limits.budget.sliceRequests = 4
     return part
   }

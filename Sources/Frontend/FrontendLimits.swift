@@ -16,20 +16,23 @@ package struct FrontendLimits: Sendable {
 
   /// How long each phase of a connection may take. A client that sends slowly does not extend it.
   package struct Timeouts: Sendable {
-    /// From `accept`. The PROXY specification recommends at least 3 s.
+    /// The time from `accept` to the end of the PROXY header. The specification recommends at least
+    /// 3 s.
     package var proxyHeader = Timeout(seconds: 3)
-    /// From `accept` or the PROXY header, not counting time in the handshake queue.
+    /// The time for the TLS handshake, from `accept` or the PROXY header. Time in the handshake
+    /// queue does not count.
     package var handshake = Timeout(seconds: 10)
-    /// From the same start, while the handshake is queued. Vault's clients wait 60 s.
+    /// Replaces `handshake` while the handshake is queued. The default, 60 s, is how long Vault's
+    /// clients wait.
     package var handshakeQueue: Timeout { Timeout(.nanoseconds(6 * handshake.nanoseconds)) }
     /// How long a handshake may be queued before the queue counts as congested.
     package var handshakeDelayTarget: Duration = .milliseconds(50)
     package var head = Timeout(seconds: 10)
-    /// From the response to the last byte of the request's body.
+    /// The time from the response to the last byte of the request's body.
     package var body = Timeout(seconds: 5)
-    /// Longer than an AWS ELB's 60 s, shorter than an NLB's 350 s.
+    /// Longer than the idle timeout of an AWS ELB (60 s), and shorter than an NLB's (350 s).
     package var keepAlive = Timeout(seconds: 75)
-    /// Until the kernel has taken the whole response.
+    /// The time for the kernel to take the whole response.
     package var write = Timeout(seconds: 10)
     /// How long input is discarded after the last response. Closing with unread input sends a
     /// reset, which can destroy that response.
@@ -38,7 +41,8 @@ package struct FrontendLimits: Sendable {
     package var orphan: Timeout { Timeout(.nanoseconds(6 * linger.nanoseconds)) }
     /// How long a stop waits for in-flight requests.
     package var shutdown = Timeout(seconds: 20)
-    /// The longest time over which a stop closes idle connections. Their clients reconnect at once.
+    /// A stop spreads the closing of idle connections over at most this time, because their clients
+    /// reconnect at once.
     package var closeSpread = Timeout(seconds: 5)
     /// How long a stop waits for the first byte on a new connection.
     package var shutdownFirstByte = Timeout(seconds: 1)
@@ -50,7 +54,7 @@ package struct FrontendLimits: Sendable {
   /// Limits that all workers of a listener share. A client is an IPv4 address or an IPv6 /64.
   package struct Capacity: Sendable {
     package var connections = 1024
-    /// The connections of the admin listener, and those of the health listener.
+    /// The admin listener and the health listener may each have this many connections.
     package var reservedConnections = 16
     /// 0: no limit.
     package var connectionsPerClient = 0
@@ -58,8 +62,9 @@ package struct FrontendLimits: Sendable {
     package var handshakesPerClient = 0
     /// 0: no limit.
     ///
-    /// A value of 1 avoids hung kept connections only behind a load balancer that retries on
-    /// another host. Behind any other, more calls fail. Each call also pays for a handshake.
+    /// With 1, no client hangs on a kept-alive connection when a redirector's host dies. That helps
+    /// only behind a load balancer that retries on another host. Behind any other, more calls fail.
+    /// Each call also pays for a handshake.
     package var requestsPerConnection = 0
     /// To hold every client, this must be the requests per second times the longest election.
     package var heldRequests = 4096
@@ -69,21 +74,22 @@ package struct FrontendLimits: Sendable {
 
   /// The most work in one loop iteration, so that no client delays the others for long.
   package struct LoopBudget: Sendable {
-    /// For each listener. Far more than the handshakes of an iteration, so that a backlog builds up
-    /// in the handshake queue, which can be reordered, and not in the kernel's, which cannot.
+    /// Connections accepted per listener. This far exceeds the handshakes of an iteration, so that
+    /// clients wait in the handshake queue, which can be reordered, and not in the kernel's
+    /// backlog.
     package var accepts = 64
-    /// Time for TLS handshakes. The one that exceeds it is finished: 5 ms with an RSA-4096 key.
+    /// Time for TLS handshakes. The last handshake may overrun it: one takes 5 ms with RSA-4096.
     package var handshakeTime: Duration = .milliseconds(2)
-    /// Connections that continue because they had used up their time slice.
+    /// Connections that are resumed after they have used up a time slice.
     package var resumedConnections = 16
-    /// Held requests that are retried after a publication.
+    /// Held requests that are retried after `ActiveNodeCell` has published a change.
     package var heldRequests = 128
 
     /// A connection's time slice ends after this many bytes, reads or requests.
     package var sliceBytes = 128 << 10
     package var sliceReads = 16
     package var sliceRequests = 64
-    /// A response counts as one more request for each time that it has this many bytes.
+    /// A large response counts as several requests: one more for each multiple of this size.
     package var responseBytesPerRequest = 512
   }
 
@@ -91,9 +97,9 @@ package struct FrontendLimits: Sendable {
   package struct BufferLimits: Sendable {
     /// Responses to pipelined requests are sent once they fill a TLS record.
     package var batchBytes = 16 << 10
-    /// A batch, the largest response after it, and what TLS adds.
+    /// The send buffer's limit. It fits a batch, the largest response, and the TLS overhead.
     package var unsentBytesMax = 512 << 10
-    /// By default the kernel would keep megabytes for a client that does not read.
+    /// Limits the kernel's buffers, which would grow to megabytes for a client that does not read.
     package var socket = SocketBuffers(sendBytes: 32 << 10, receiveBytes: 64 << 10)
   }
 }

@@ -1,8 +1,7 @@
 /// Finds the end of a chunked body (RFC 9112 §7.1), and discards its data, extensions and trailers.
 ///
 /// The decoder keeps its state between calls and reads each byte only once. It limits the length of
-/// sizes and lines. The caller must limit the total, by all the bytes that it passes to the
-/// decoder, not only by the data in them.
+/// sizes and lines. The caller must limit the body's total size, counting framing as well as data.
 ///
 /// ```
 /// size ─► [sizeSpace] ─► [extension] ─► sizeLineFeed ─► data ─► dataReturn ─► dataLineFeed ─► size

@@ -33,7 +33,7 @@ struct FieldSection {
   /// first byte that it has not read.
   mutating func read(_ bytes: Span<UInt8>, _ position: inout Int) throws(RequestError) {
     while position < bytes.count, phase != .done {
-      // A complete line takes one iteration.
+      // The phases fall through, so that a complete line takes one iteration.
       if phase == .lineStart { try readLineStart(bytes, &position) }
       if phase == .name { try readName(bytes, &position) }
       if phase == .value { try readValue(bytes, &position) }
@@ -163,8 +163,8 @@ struct FramingFields {
     contentLength = length
   }
 
-  /// Reads the value of a Transfer-Encoding field: `chunked`, once in all such fields together (RFC
-  /// 9112 §6.1).
+  /// Reads the value of a Transfer-Encoding field. Only `chunked` is accepted, and only once in the
+  /// whole head (RFC 9112 §6.1).
   mutating func addTransferEncoding(
     _ bytes: Span<UInt8>, _ value: Range<Int>
   ) throws(RequestError) {
@@ -191,7 +191,8 @@ struct FramingFields {
   /// Call this after all fields have been read.
   func framing(version: HTTPVersion) throws(RequestError) -> BodyFraming {
     if hasTransferEncoding {
-      // HTTP/1.0 has no chunks, so an intermediary has changed this request (RFC 9112 §6.1).
+      // HTTP/1.0 has no chunked encoding. An intermediary may have changed this request, so its
+      // framing cannot be trusted (RFC 9112 §6.1).
       guard version == .http11 else { throw .invalidTransferEncoding }
       return .chunked
     }

@@ -1,7 +1,7 @@
 /// A valid request head. It consists of offsets into the bytes from which it was parsed, and
 /// allocates nothing.
 package struct RequestHead: Equatable, Sendable {
-  /// For `other`, the name is at `methodRange`.
+  /// If this is `.other`, the method's name is at `methodRange`.
   package var method: Method
   package var methodRange: Range<Int>
   package var target: RequestTarget
@@ -52,7 +52,7 @@ package struct RequestTarget: Equatable, Sendable {
   package var needsSlash: Bool
   /// The offset of the first `?` in `range`, or the end of `range`: the end of the path.
   package var pathEnd: Int
-  /// How many bytes in `range` are not ASCII. Java sends UTF-8 paths so, and curl queries.
+  /// How many bytes in `range` are not ASCII. Java sends raw UTF-8 in paths, and curl in queries.
   package var nonASCIICount = 0
 
   /// The offsets of the path, without the query.
@@ -63,11 +63,12 @@ package struct RequestTarget: Equatable, Sendable {
 }
 
 extension RequestTarget {
-  /// Parses a target. All its bytes are allowed ones, and its first `?` is at `query`.
+  /// Parses the target at `whole`, whose bytes the caller has checked. `query` is the offset of its
+  /// first `?`; nil if it has none.
   ///
-  /// The target must be a path that begins with `/`, or an http or https URL with a valid host (RFC
-  /// 9112 §3.2.2), whose scheme and host are left out. Everything else is refused: the target is
-  /// appended to `Location: https://host:port`, and must never be able to continue the host.
+  /// The target must be a path that begins with `/`, or an http or https URL with a valid host
+  /// (RFC 9112 §3.2.2), whose scheme and host are left out. Everything else is refused: the target
+  /// is appended to `Location: https://host:port`, and must never be able to change that host.
   init(_ bytes: Span<UInt8>, _ whole: Range<Int>, query: Int?) throws(RequestError) {
     let pathEnd = query ?? whole.upperBound
     if bytes[whole.lowerBound] == UInt8(ascii: "/") {

@@ -84,8 +84,8 @@ struct RequestLine {
     methodRange = partStart..<position
     let token = Method(bytes, methodRange)
     method = token
-    // CONNECT has no path, and TRACE would return credentials to the client (RFC 9110 §9.3.6,
-    // §9.3.8).
+    // CONNECT is refused because it has no path, and TRACE because it would echo credentials to the
+    // client (RFC 9110 §9.3.6, §9.3.8).
     guard token != .connect, token != .trace else { throw .methodNotAllowed }
     position &+= 1
     begin(.targetStart, at: position)

@@ -15,8 +15,8 @@ package struct RequestParser: Sendable {
     fields = FieldSection(fieldsMax: limits.fieldsMax)
   }
 
-  /// The method of the unfinished head, as soon as it has been read, even after an error: a response
-  /// to HEAD has no body.
+  /// The method of the unfinished head; nil until it has been read. It stays available after an
+  /// error, because even an error response to HEAD must have no body.
   package var method: Method? { requestLine.method }
 
   /// True if the unfinished head has begun. An empty line does not count, because some clients send
@@ -71,7 +71,7 @@ package struct RequestParser: Sendable {
       keepsAlive: !fields.hasConnectionClose
         && (version == .http11 || fields.hasConnectionKeepAlive),
       framing: framing,
-      // HTTP/1.0 has no expectations, and without a body the client does not wait (RFC 9110
+      // `Expect` is ignored in HTTP/1.0, and without a body the client does not wait (RFC 9110
       // §10.1.1).
       expectsContinue: fields.expectsContinue && version == .http11 && framing != .none,
       isWebSocket: fields.upgradesToWebSocket,
@@ -204,8 +204,8 @@ package enum RequestError: String, Error, Sendable, CaseIterable {
 }
 
 extension RequestError {
-  /// The error for a byte that is not allowed at its position: bare LF or control byte if it is one
-  /// of these, otherwise `error`.
+  /// The error for a byte that is not allowed at its position: `bareLineFeed` for LF, `controlByte`
+  /// for a forbidden control byte other than CR, and otherwise `error`.
   static func unexpected(_ byte: UInt8, else error: RequestError) -> RequestError {
     if byte == UInt8(ascii: "\n") { return .bareLineFeed }
     return byte.isForbiddenControl && byte != UInt8(ascii: "\r") ? .controlByte : error

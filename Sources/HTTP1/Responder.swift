@@ -24,19 +24,19 @@ package protocol Responder: AnyObject {
   /// that have fetched it.
   func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool
 
-  /// After `.hold`: how long the request may wait in all.
+  /// How long the request may wait in total. Called after `respond` has returned `.hold`.
   ///
-  /// - Parameter waited: how long ago it arrived.
+  /// - Parameter waited: how long ago the request arrived.
   func holdTime(waited: Duration) -> Duration
 
-  /// Whether the last `.hold` counts in metrics and reports. If not, a later one for the same request
-  /// may.
+  /// Whether the last `.hold` counts in metrics and reports. A brief hold does not, but may count
+  /// when the request is retried and held again.
   var isHoldCounted: Bool { get }
 
   /// - Parameter isAbandoned: the client has closed its connection.
   func countHold(waited: Duration, isAbandoned: Bool)
 
-  /// A client that was still there has got 503.
+  /// Counts a 503, unless it went to a health check or to a client that had abandoned its hold.
   func countRefusal()
 
   /// The maximum size of a response in bytes, without the request's target.
@@ -70,7 +70,7 @@ package struct ResponseContext: Sendable {
   /// True if the responder may return `.hold`. The frontend then calls it again when something
   /// changes or the hold times out.
   package var mayHold: Bool
-  /// True if new connections should go to other servers, because the process stops soon.
+  /// True if health checks must fail, so that new connections go to other redirectors.
   package var isDraining: Bool
 
   package init(

@@ -43,13 +43,13 @@ extension UInt8 {
   package var lowercased: UInt8 { self &- UInt8(ascii: "A") < 26 ? self | 0x20 : self }
 }
 
-/// Tests eight bytes at once. A result has the highest bit of each byte set that passes the test.
+/// Tests eight bytes at once. In a result, the highest bit of a byte is set if that byte passes.
 extension UInt64 {
   @inline(__always)
   fileprivate static func eight(_ byte: UInt8) -> UInt64 { 0x0101_0101_0101_0101 &* UInt64(byte) }
 
-  /// The bytes from `first` to `last`, both ASCII. Only the low seven bits of each byte enter the
-  /// addition, so a carry reaches its high bit and never the next byte.
+  /// Tests for bytes from `first` to `last`, which must be ASCII. Only the low seven bits of each
+  /// byte are added, so a carry stops at the byte's high bit and never reaches the next byte.
   @inline(__always)
   private func bytes(_ first: Unicode.Scalar, _ last: Unicode.Scalar) -> UInt64 {
     let low = self & .eight(0x7F)
@@ -73,7 +73,7 @@ extension UInt64 {
 
 extension Span<UInt8> {
   /// Skips the bytes from `start` that pass `test`, eight at a time. Returns the offset of the
-  /// first one that does not, or an earlier one where fewer than eight are left.
+  /// first byte that fails, or stops early when fewer than eight bytes are left.
   @inline(__always)
   func skip(from start: Int, _ test: (UInt64) -> UInt64) -> Int {
     var index = start

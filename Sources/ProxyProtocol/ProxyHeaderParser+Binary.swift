@@ -44,8 +44,8 @@ extension ProxyHeaderParser {
     bytes.count >= end ? .complete(header, consumed: end) : .incomplete(needs: end)
   }
 
-  /// The length in bytes of the addresses of a family and protocol, which are in byte 13; nil if
-  /// they are not assigned, and must be refused. For UNSPEC, the length is unknown: it counts as 0,
+  /// The length in bytes of the addresses, given the family and protocol in byte 13; nil for an
+  /// unassigned value, which must be refused. For UNSPEC, the length is unknown: it counts as 0,
   /// and nothing after the fixed part is read.
   private func addressBytes(ofFamily byte: UInt8) -> Int? {
     switch byte {
@@ -79,8 +79,8 @@ extension ProxyHeaderParser {
   // MARK: TLVs
 
   /// Reads the TLVs from `start` to the end of `header`, which must be a complete header of version
-  /// 2. Each TLV has a type, a length in 2 bytes, and a value of that length. Types that are not
-  /// read (§2.2) are skipped.
+  /// 2. Each TLV has a type, a length in 2 bytes, and a value of that length (§2.2). Only the
+  /// checksum and the VPC endpoint are read.
   ///
   /// - Returns: the ID of the VPC endpoint; nil if there is none.
   func readTLVs(_ header: Span<UInt8>, from start: Int) throws(ProxyHeaderError) -> String? {
@@ -96,8 +96,7 @@ extension ProxyHeaderParser {
       let value = valueStart..<offset
       switch type {
       case 0x03:  // CRC32C
-        // A second checksum is refused: to calculate either of them, the other one would have to be
-        // 0.
+        // A second checksum is refused, because each of the two would depend on the other.
         guard value.count == 4, !hasChecksum else { throw .malformedTLV }
         guard header.bigEndian(value) == UInt64(crc32c(header, zeroing: value)) else {
           throw .wrongChecksum

@@ -1,6 +1,6 @@
 import Sys
 
-/// `PROXY UNKNOWN` with CRLF.
+/// The length of the shortest version 1 line: `PROXY UNKNOWN` with CRLF.
 let lineBytesMin = 15
 /// The limit for a version 1 line, with its CRLF (§2.1).
 let lineBytesMax = 107
@@ -38,8 +38,8 @@ extension ProxyHeaderParser {
     }
     var header = ProxyHeader(version: .v1, command: .unknown)
     if let family {
-      // The addresses are parsed only when the line is complete, because the end of the last one
-      // may be missing until then (§2.1).
+      // The addresses are parsed only once the line is complete, because until then the last field
+      // may be cut short (§2.1).
       header.command = .proxy
       header.source = try source(bytes, start..<end, family)
     }

@@ -37,8 +37,8 @@ package struct ProxyHeaderParser: Sendable {
     }
   }
 
-  /// Whether a stream begins with the signature of either version. Vault's parser asks for no more:
-  /// it accepts any word that begins with `PROXY`.
+  /// Whether a stream begins with the signature of either version. For version 1, `PROXY` is
+  /// enough, because Vault's parser accepts any word that begins with it.
   package static func signature(in bytes: Span<UInt8>) -> ProxySignature {
     do {
       return try version(of: bytes) == nil ? .undecided : .present
@@ -82,9 +82,8 @@ package enum ProxySignature: Sendable {
 }
 
 package enum ProxyParseResult: Equatable, Sendable {
-  /// The header is valid so far, but not complete. No header ends before `needs` bytes in total, so
-  /// waiting for them never waits for bytes after the header. `needs` is greater than the number
-  /// of bytes passed.
+  /// The header is valid so far, but not complete. It has at least `needs` bytes in total, so the
+  /// caller can safely wait for that many. `needs` is greater than the number of bytes passed.
   case incomplete(needs: Int)
   /// The header consists of the first `consumed` bytes. The parser has not read any byte after
   /// them.

@@ -14,7 +14,8 @@ package struct ProxyHeaderReader {
   /// Peeks at the socket, and reads the header when it is complete.
   ///
   /// - Parameter seen: how many bytes the previous peek returned.
-  /// - Returns: the parser's result; nil where `result` says why there was nothing to parse.
+  /// - Returns: the results of the peek and of the parser. If there was nothing to parse, `header`
+  ///   is nil and `result` says why.
   package mutating func read(
     _ socket: borrowing StreamSocket, _ pool: BufferPool, _ parser: ProxyHeaderParser,
     seen: Int = 0
@@ -36,7 +37,7 @@ package struct ProxyHeaderReader {
     case .complete(_, let consumed):
       setLowWater(1, of: socket)
       guard case .bytes(consumed) = socket.discard(consumed) else { return (.endOfStream, nil) }
-    // The health port goes on to read a request.
+    // Reset the low-water mark, because the health port reads a request even without a header.
     case .failed: setLowWater(1, of: socket)
     }
     return (peeked, parsed)

@@ -3,8 +3,8 @@ package import Sys
 extension ProxyHeader.Version {
   /// The header for a TCP connection from `source` (§2.1, §2.2).
   ///
-  /// - Parameter destination: where the client connected to. Both must be of one family, so an
-  ///   unknown one, or one of another family, is written as the unspecified address.
+  /// - Parameter destination: the address that the client connected to. If it is nil, or its family
+  ///   differs from that of `source`, the header has the unspecified address instead.
   package func header(from source: SocketAddress, to destination: SocketAddress?) -> [UInt8] {
     let isIPv4 = source.family == .ipv4
     let port = destination?.port ?? 0

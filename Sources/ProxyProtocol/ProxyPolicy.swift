@@ -2,14 +2,15 @@ package import Sys
 
 /// Whether connections begin with a PROXY header, and who may send one.
 ///
-/// An NLB that preserves client addresses connects from those addresses, so `sources` rejects every
-/// client, while the NLB's own health checks pass.
+/// An NLB that preserves client addresses connects from the clients' addresses, which are not in
+/// `sources`. Every client is then refused, while the NLB's own health checks pass.
 package struct ProxyPolicy: Sendable {
   package let mode: ProxyProtocolMode
   /// Nil where no header is expected.
   package let parser: ProxyHeaderParser?
   private let sources: [AddressBlock]
-  /// A header may come from anywhere, or be missing. Its content is then worthless, and is ignored.
+  /// If true, the header is optional and any peer may send it. It cannot be trusted, so its content
+  /// is ignored.
   package private(set) var skipsHeader = false
 
   package static let off = ProxyPolicy(mode: .off, sources: [])
@@ -23,8 +24,8 @@ package struct ProxyPolicy: Sendable {
 
   package var isOff: Bool { parser == nil }
 
-  /// For the health port of a redirector with this policy. An NLB sends a header with its checks, and
-  /// other load balancers do not.
+  /// The policy for the health port, where a header is optional: an NLB sends one with its checks,
+  /// and other load balancers do not.
   package var forHealthChecks: ProxyPolicy {
     if isOff { return self }
     var policy = ProxyPolicy(mode: .any, sources: [])
@@ -32,7 +33,7 @@ package struct ProxyPolicy: Sendable {
     return policy
   }
 
-  /// Whether `peer` would need a header that it may not send.
+  /// Whether `peer` is refused because a header is required and `peer` is not in `sources`.
   package func refuses(_ peer: SocketAddress) -> Bool {
     !isOff && !skipsHeader && !sources.contains { $0.contains(peer) }
   }

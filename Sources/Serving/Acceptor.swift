@@ -21,11 +21,12 @@ package protocol ConnectionSink: AnyObject {
 package final class Acceptor {
   enum Count: CaseIterable { case limitReached, pause, error }
 
-  /// Short against a client's connect timeout, and long enough that the loop does not spin.
+  /// How long accepting pauses: far less than a client's connect timeout, but enough to avoid a
+  /// busy loop.
   private static let backOff: Duration = .milliseconds(100)
-  /// The back-off while another group's loop evicts a connection for this one.
+  /// The pause while a loop of the parent group (see `ConnectionSlots`) evicts a connection.
   private static let evictionTime: Duration = .milliseconds(10)
-  /// The time that the other loops have to evict a connection, before the port counts as full.
+  /// The port counts as full once no loop has been able to evict a connection for this long.
   private static let fullTime: Duration = .milliseconds(500)
   private static let tokenMark: UInt64 = 1 << 63
 
@@ -43,7 +44,7 @@ package final class Acceptor {
   private let pausesAtLimit: Bool
   private var modes: [Mode]
   private var pausedCount = 0
-  /// The listener of the last connection.
+  /// The index of the listener that accepted the last connection.
   private var lastServed = 0
   /// When to stop accepting, or to check again whether the listeners can close.
   private var stopTime: MonotonicTime?
@@ -53,7 +54,8 @@ package final class Acceptor {
 
   /// - Parameters:
   ///   - batch: the most connections that it accepts from a listener in one iteration.
-  ///   - pausesAtLimit: false if the next iteration can always evict a connection.
+  ///   - pausesAtLimit: whether to pause when no connection can be evicted. Pass false if the next
+  ///     iteration can always evict one.
   package init(
     _ group: LoopGroup, control: LoopControl, poller: Poller, batch: Int, pausesAtLimit: Bool = true
   ) throws(SystemError) {
@@ -73,7 +75,8 @@ package final class Acceptor {
     token & tokenMark == 0 ? nil : Int(token & ~tokenMark)
   }
 
-  /// Accepts or evicts for another loop, which has no connection to evict. Call it after a wakeup.
+  /// Accepts or evicts on behalf of another loop that has found nothing to evict. Call it after a
+  /// wakeup.
   package func relieveSaturation(into sink: any ConnectionSink) {
     for index in modes.indices where group.slots.isSaturated { accept(from: index, into: sink) }
     group.slots.serveEvictionRequest(sink.evict)
@@ -83,12 +86,13 @@ package final class Acceptor {
   package func accept(from index: Int, count: Int? = nil, into sink: any ConnectionSink) {
     let socket = group.sockets[index]
     let slots = group.slots
-    // A failed accept(2) costs ten times as much as querying the length of the backlog.
+    // Ask for the backlog's length first: a failed accept(2) costs ten times as much.
     for _ in 0..<min(count ?? batch, max(1, socket.connectionsWaiting)) {
       guard modes[index] == .polling else { return }
       let hasSlot = slots.tryAcquire()
       if !hasSlot {
-        // Another loop may have taken the connection. A socket that is shut down is readable too.
+        // Evict only if a connection still waits, since another loop may have accepted it. A
+        // listener that is shut down is readable too, with nothing to accept.
         guard socket.isReadable, !group.shutdown.isClosed else { break }
         let isParentEvicting = slots.requestEvictionByParent()
         if isParentEvicting {
@@ -100,7 +104,8 @@ package final class Acceptor {
         let hasFreedSlot = slots.tryAcquire()
         guard hasFreedSlot else { return }
       }
-      // Read first: a backlog that is measured after accept(2) no longer has this connection.
+      // Read this before accept(2). If another loop measures the backlog after that call, this
+      // connection is not part of the count.
       let isInMeasuredBacklog = group.shutdown.hasMeasuredBacklog
       switch socket.accept() {
       case .connection(let accepted, let address):
@@ -113,7 +118,7 @@ package final class Acceptor {
         slots.release()
         if group.shutdown.isClosed { return pause(index, now: sink.now) }
         report(error, now: sink.now)
-        // Only EMFILE is about this process. Closing connections would not cure the others.
+        // Evict only for EMFILE, this process's own limit. Eviction would not cure other errors.
         guard error.code == EMFILE else { return pause(index, now: sink.now) }
         let hasEvicted = sink.evict()
         guard hasEvicted else { return pause(index, now: sink.now) }
@@ -142,7 +147,7 @@ package final class Acceptor {
     let waited = group.slots.noteFailedEviction(now: now)
     pause(index, now: now)
     guard waited >= Self.fullTime else { return }
-    // Clients that time out in the backlog are invisible, so count the wait itself.
+    // The process cannot see clients that time out in the backlog, so the wait counts as a failure.
     outcomes.add(.full)
     let mayLog = limiters.limit.permit(now) != nil
     guard mayLog else { return }
@@ -171,7 +176,7 @@ package final class Acceptor {
   package func runTimers(into sink: any ConnectionSink) {
     if let stopTime, stopTime <= sink.now || group.shutdown.isClosed { stop(into: sink) }
     guard pausedCount > 0 else { return }
-    // The first one to be polled again gets the next free slot, so the order is round-robin.
+    // Resume the listeners round-robin, because the first to be resumed gets the next free slot.
     for index in modes.indices.map({ ($0 + lastServed + 1) % modes.count }) {
       if case .paused(let time) = modes[index], time <= sink.now { resume(index, now: sink.now) }
     }
@@ -225,8 +230,8 @@ package final class Acceptor {
     if !isStopped { stopTime = time }
   }
 
-  /// Closing a listener resets the connections in its backlog, so those are accepted first. An
-  /// activated socket stays open, and keeps its backlog for the next process.
+  /// Stops accepting. Closing a listener resets the connections in its backlog, so they are
+  /// accepted first. A socket from systemd stays open, and keeps its backlog for the next process.
   ///
   /// - Parameter isForced: the shutdown timeout is over: stop without waiting for anything.
   package func stop(isForced: Bool = false, into sink: any ConnectionSink) {
@@ -241,7 +246,8 @@ package final class Acceptor {
       if case .paused = modes[index] { resume(index, now: sink.now) }
       accept(from: index, count: .max, into: sink)
     }
-    // All loops keep accepting: each can only fill the slots that it frees itself.
+    // Every loop keeps accepting until the listeners may close, because a loop can only fill the
+    // slots that it frees itself.
     guard isForced || shutdown.mayClose(backlog: backlog) else {
       stopTime = sink.now + Self.backOff
       return

@@ -1,13 +1,14 @@
 import Synchronization
 import Sys
 
-/// The connection limit of one `LoopGroup`.
+/// The connection limit of one `LoopGroup`. With a *parent*, each connection also takes one of the
+/// parent's slots. That is how relays share the limit of the HTTP client ports.
 package final class ConnectionSlots: Sendable {
   private let semaphore: Semaphore
   private let parent: ConnectionSlots?
   private let loops: [Wakeup]
   private let saturated = Atomic(false)
-  /// When a loop first found nothing to evict. Any loop's eviction clears it.
+  /// When a loop first found nothing to evict. An eviction by any loop resets it to nil.
   private let fullSince = Mutex<MonotonicTime?>(nil)
   private let wantsEviction = Atomic(false)
 
@@ -33,9 +34,10 @@ package final class ConnectionSlots: Sendable {
     semaphore.release()
   }
 
-  /// Applies only if the parent's limit is the one that was reached.
+  /// Asks the parent's loops to evict a connection, if only the parent's limit has been reached.
   ///
-  /// - Returns: whether to wait for that. False if the last request is still pending.
+  /// - Returns: whether to wait for the eviction. False if nothing was asked, or if the previous
+  ///   request is still pending.
   func requestEvictionByParent() -> Bool {
     guard let parent, inUse < limit else { return false }
     let wasPending = parent.wantsEviction.exchange(true, ordering: .acquiringAndReleasing)
@@ -43,7 +45,10 @@ package final class ConnectionSlots: Sendable {
     return !wasPending
   }
 
-  /// - Parameter evict: false if this loop has nothing to evict. The request then stays for others.
+  /// Evicts a connection if `requestEvictionByParent` has asked for that.
+  ///
+  /// - Parameter evict: returns false if this loop has nothing to evict. The request then stays
+  ///   pending for other loops.
   func serveEvictionRequest(_ evict: () -> Bool) {
     let isRequested = wantsEviction.exchange(false, ordering: .acquiringAndReleasing)
     guard isRequested, inUse >= limit else { return }
@@ -54,8 +59,8 @@ package final class ConnectionSlots: Sendable {
   /// New connections wait in the kernel's backlog for a slot.
   package var isSaturated: Bool { saturated.load(ordering: .acquiring) }
 
-  /// The kernel reports a new connection to one loop only. If that one has nothing to evict, the
-  /// others are woken, so that they try.
+  /// Sets `isSaturated` and wakes all loops, so that each tries to evict. The kernel reports a new
+  /// connection to one loop only, which may have nothing to evict.
   package func beginSaturation() {
     let wasSaturated = saturated.exchange(true, ordering: .acquiringAndReleasing)
     if wasSaturated { return }

@@ -1,11 +1,11 @@
 package import Sys
 
-/// One client's wait for an active node, on either port: its share of `--hold-max`, and whether the
-/// metrics and the failover report count it.
+/// One client's wait for an active node, on an HTTP or passthrough port. It tracks the client's
+/// permit under `--hold-max`, and whether the metrics and the failover report count the wait.
 ///
 /// Held clients are released together, without pacing, because the redirector cannot know a
-/// leader's capacity. A plain load balancer can also overload a new leader on PostgreSQL until it
-/// seals itself, at twice the load. Vault's `max_parallel` prevents that.
+/// leader's capacity. The burst can make a new leader on PostgreSQL storage seal itself. That also
+/// happens behind a plain load balancer, at twice the load. Vault's `max_parallel` prevents it.
 package struct Hold {
   /// When the client was first held; nil if it never was.
   package private(set) var since: MonotonicTime?
@@ -24,9 +24,9 @@ package struct Hold {
     return hasPermit
   }
 
-  /// Call it when the wait is more than jitter.
+  /// Makes the wait count. Call it unless the target is only briefly suspect.
   ///
-  /// - Returns: true the first time, when the caller adds it to its metric.
+  /// - Returns: true on the first call. The caller then counts the hold in its metric.
   package mutating func beginCounting() -> Bool {
     defer { isCounted = true }
     return !isCounted

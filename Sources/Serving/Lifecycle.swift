@@ -7,15 +7,16 @@ package import Telemetry
 package final class Lifecycle: Sendable {
   package enum Stage: Equatable, Sendable {
     case running
-    /// Health checks fail, and clients are still served. Only a drain that is not final can end.
+    /// Health checks fail, and clients are still served. A final drain is part of a shutdown, and
+    /// cannot be cancelled.
     case draining(since: MonotonicTime, isFinal: Bool)
     /// The passthrough port stops. That can take long, so the HTTP ports serve as in a drain.
     case finishingRelays(StopSchedule)
-    /// Before a quick restart is decided. Responses close their connections, and health checks pass
-    /// unless an operator starts a drain, which is then final.
+    /// The seconds before the daemon decides on a quick restart. Responses close their connections.
+    /// Health checks pass unless an operator starts a drain, which then cannot be cancelled.
     case preparingRestart(until: MonotonicTime, drainStart: MonotonicTime?)
-    /// In place of a drain, when a new process follows at once. The client ports stop, and health
-    /// checks pass meanwhile. Without `keepsHolds`, no request is held any longer.
+    /// A quick restart: the client ports stop without a drain, and health checks pass meanwhile. If
+    /// `keepsHolds` is false, all holds end at once.
     case restarting(StopSchedule, keepsHolds: Bool)
     /// The HTTP listeners close too, and open requests are finished.
     case stopping(StopSchedule)
@@ -23,7 +24,7 @@ package final class Lifecycle: Sendable {
   }
 
   private let state = Mutex((stage: Stage.running, isStalled: false))
-  // These two follow from `state`, so that a request takes no lock.
+  // These two flags are derived from `state`, so that a request can read them without a lock.
   private let failsHealth = Atomic(false)
   private let isInQuickRestart = Atomic(false)
   private let log: Log
@@ -40,7 +41,7 @@ package final class Lifecycle: Sendable {
   /// Whether a quick restart is being prepared or under way, so that a new process follows at once.
   package var isRestarting: Bool { isInQuickRestart.load(ordering: .acquiring) }
 
-  /// - Returns: false if the process is shutting down, which cannot be cancelled.
+  /// - Returns: false if `isOn` is false during a shutdown, which cannot be cancelled.
   @discardableResult
   package func setDraining(_ isOn: Bool, now: MonotonicTime) -> Bool {
     let (old, new) = update { state in
@@ -63,13 +64,13 @@ package final class Lifecycle: Sendable {
     return isOn || !old.isFinal
   }
 
-  /// Enters the stage that `next` chooses, if any. It runs under the lock, so a drain that another
-  /// thread starts meanwhile is not lost. The caller wakes the loops.
+  /// Enters the stage that `next` returns, if any. `next` runs under the lock, so a drain that
+  /// another thread starts meanwhile is not lost. The caller must wake the loops.
   package func advance(to next: (_ current: Stage) -> Stage?) {
     update { $0.stage = next($0.stage) ?? $0.stage }
   }
 
-  /// The caller wakes the loops.
+  /// The caller must wake the loops afterwards.
   package func enter(_ stage: Stage) { update { $0.stage = stage } }
 
   /// Fails health checks while every loop of a client port is stuck. A load balancer that checks

@@ -1,15 +1,17 @@
 import Sys
 import Telemetry
 
-/// Detects a failing listener from the connections of the last seconds, and at least five.
+/// Detects a listener on which nearly all connections fail. It looks at the last `window`, or
+/// further back if that is needed to see five connections.
 ///
-/// A failing listener is Critical from one failure in five seconds on (`isCritical`). Below that
-/// rate, and on the admin port, it is a warning. It never fails the health check.
+/// The problem is critical if at least one connection fails every five seconds
+/// (`ListenerProblem.isCritical`). Below that rate, and on the admin port, it is a warning. It
+/// never fails the health check.
 struct ListenerFailureDetector {
   /// Short enough that an outage, and its end, show within ten seconds.
   static let window = Duration.seconds(6)
   static let failuresMin: UInt64 = 5
-  /// "Nearly all" is 95 %, so that scanners beside working clients raise nothing.
+  /// "Nearly all" is 95 %, so that scanners raise no alarm while real clients are served.
   static let failuresPerSuccess: UInt64 = 19
   /// Everything is forgotten after this time without a connection.
   static let memory = Duration.seconds(60)
@@ -23,7 +25,8 @@ struct ListenerFailureDetector {
   mutating func update(_ new: [Outcome: UInt64], now: MonotonicTime) -> Outcome? {
     var counts = new.merging(totals, uniquingKeysWith: -).filter { $0.value > 0 }
     totals = new
-    // Established connections show that clients work, but must not outweigh all new ones.
+    // Responses on established connections count as one success per sample. They show that some
+    // clients work, but must not hide that all new connections fail.
     if counts[.servedAgain] != nil { counts[.served, default: 0] += 1 }
     counts[.servedAgain] = nil
     if let last = samples.last, now - last.time >= Self.memory { samples = [] }

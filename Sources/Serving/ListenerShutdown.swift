@@ -1,8 +1,8 @@
 import Synchronization
 
-/// Decides when the loops that share listeners close them: once every loop is ready to, and the
-/// connections that were in the backlog at that moment are accepted. Later ones do not count, or
-/// clients that keep connecting could prolong a stop.
+/// Decides when the loops close their shared listeners: once every loop is ready, and the
+/// connections that were in the backlog at that moment are accepted. Later arrivals do not count,
+/// or clients that keep connecting could prolong a stop.
 package final class ListenerShutdown: Sendable {
   private struct State {
     var loopsNotReady: Int
@@ -22,7 +22,7 @@ package final class ListenerShutdown: Sendable {
 
   var hasMeasuredBacklog: Bool { state.withLock { $0.remaining != nil } }
 
-  /// How many connections of that backlog were reset when the listeners closed.
+  /// How many connections of the measured backlog were reset when the listeners closed.
   package var unaccepted: Int { state.withLock { $0.unaccepted } }
 
   /// Each loop calls this once.

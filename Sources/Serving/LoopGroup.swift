@@ -20,7 +20,7 @@ package final class LoopGroup: Sendable {
     (detector: ListenerFailureDetector(), log: ListenerFailureLog(), problem: ListenerProblem?.none)
   )
 
-  /// - Parameter parent: each connection also needs one of these slots.
+  /// - Parameter parent: another group's limit, which each connection also counts against.
   package init(
     _ name: String, sockets: [ListeningSocket], loops: Int, slots: Int,
     within parent: ConnectionSlots? = nil, lifecycle: Lifecycle, log: Log
@@ -78,7 +78,8 @@ package final class LoopGroup: Sendable {
     }
   }
 
-  /// Updates `stuckLoops`. Call it once a second: it wakes the loops, so that an idle one beats too.
+  /// Updates `stuckLoops`. Call it once a second. It wakes the loops, so that idle loops also
+  /// record a heartbeat.
   package func checkHeartbeats() {
     let count = controls.count { !$0.hasEnded.load(ordering: .relaxed) && $0.heartbeat.check() }
     wake()
@@ -108,7 +109,7 @@ package final class LoopControl: Sendable {
     wakeup = try Wakeup()
   }
 
-  /// Notifies the loop of a publication that its connections may be waiting for.
+  /// Tells the loop that `ActiveNodeCell` has changed, so that it retries its held clients.
   package func announce() {
     hasPublication.store(true, ordering: .releasing)
     wakeup.signal()
@@ -116,7 +117,7 @@ package final class LoopControl: Sendable {
 
   /// The loop calls this for each event of `wakeup`.
   ///
-  /// - Returns: whether something was published since the last call.
+  /// - Returns: whether `announce` was called since the last call.
   package func acknowledge() -> Bool {
     wakeup.clear()
     heartbeat.beat()
@@ -124,9 +125,9 @@ package final class LoopControl: Sendable {
   }
 }
 
-/// The redirects or the passthrough port, as the supervisor sees them.
+/// The HTTP front end or the passthrough port, as the daemon's `Supervisor` sees it.
 package protocol Server: Sendable {
-  /// The first one serves clients.
+  /// The first group serves clients.
   var groups: [LoopGroup] { get }
   /// Connections that were in use when the shutdown timeout closed them.
   var forceClosedConnections: Int { get }
@@ -136,6 +137,6 @@ package protocol Server: Sendable {
 }
 
 extension Server {
-  /// The loops of its port for clients, as opposed to those for operators and health checks.
+  /// The loops that serve clients, as opposed to those of the admin and health ports.
   package var clientLoops: LoopGroup { groups[0] }
 }

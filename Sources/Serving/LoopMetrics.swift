@@ -2,10 +2,10 @@ import Sys
 import Synchronization
 package import Telemetry
 
-/// The busy ratio of each event loop, including time on the run queue. The kernel accounts for
-/// this by thread, so the loop itself measures nothing.
+/// The busy ratio of each event loop, including time spent waiting for a CPU. The kernel measures
+/// this for each thread, so the loop itself measures nothing.
 final class LoopLoad: Sendable {
-  /// A scrape that comes sooner gets the ratios of the one before.
+  /// A scrape within this time of the last measurement gets the same ratios again.
   private static let interval: Duration = .seconds(1)
 
   private struct State {
@@ -49,8 +49,9 @@ extension MetricFamily {
 }
 
 extension [LoopGroup] {
-  /// The reason `limit`, the `accept_` metrics and `listen_drops_total` include the passthrough
-  /// port. The kernel counts late resets as drops too, so compare that metric with its usual rate.
+  /// The metrics of these groups. The rejections with reason `limit`, the `accept_` metrics and
+  /// `listen_drops_total` include the passthrough port. The kernel also counts late resets in
+  /// `listen_drops_total`, so compare it with its usual rate.
   package var metrics: [MetricFamily] {
     let accepts = flatMap(\.controls).map(\.accepts)
     return [

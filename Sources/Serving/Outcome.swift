@@ -63,11 +63,11 @@ package struct ListenerProblem: Equatable, Sendable {
   package let cause: Outcome
   let failuresPerSecond: Double
 
-  /// Below one failure in five seconds, the cause may be a single stray client of a quiet port. The
-  /// alert rules have the same threshold.
+  /// Whether at least one connection fails every five seconds, except on the admin port. A lower
+  /// rate may be one stray client on a quiet port. The alert rules have the same threshold.
   package var isCritical: Bool { listener != "admin" && failuresPerSecond >= 0.2 }
 
-  /// A sentence without a full stop.
+  /// The problem as a sentence, without a full stop.
   package var text: String {
     "Nearly all connections to the \(listener) port fail: \(cause.explanation)"
   }

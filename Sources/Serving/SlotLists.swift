@@ -3,7 +3,8 @@ package import Sys
 /// Doubly linked lists of connection slots, each slot with a time. A slot is in at most one list,
 /// and every operation takes constant time.
 package struct SlotLists {
-  /// Each list is a ring through its head. The heads are the first nodes, and the slots follow.
+  /// Each list is circular, with a sentinel node. In `nodes`, the sentinels come first, and then
+  /// one node for each slot.
   private struct Node {
     var older: Int32
     var newer: Int32
@@ -41,7 +42,7 @@ package struct SlotLists {
     }
   }
 
-  /// Moves a slot to the new end of a list, or to its old end.
+  /// Makes a slot the newest of a list or, with `asOldest`, the oldest.
   package mutating func move(_ slot: Int, to list: Int, time: MonotonicTime, asOldest: Bool = false)
   {
     remove(slot)

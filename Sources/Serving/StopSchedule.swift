@@ -8,13 +8,16 @@ package struct StopSchedule: Equatable, Sendable {
 
   /// A relay that has been quiet for this long is closed.
   package let quietTime: Duration
-  /// After this, passthrough clients wait in an activated socket for the next process.
+  /// When the passthrough port stops accepting, if its sockets come from systemd. New clients then
+  /// wait in the backlog for the next process.
   package let acceptEnd: MonotonicTime
-  /// From here on, a relay closes after its next response, and all ports stop in any case.
+  /// From this time, a relay closes once its node has responded. All ports begin to stop by then,
+  /// even if relays remain.
   package let lastSecond: MonotonicTime
-  /// Every relay that is quiet at all closes now, so that only requests in flight are force-closed.
+  /// From this time, even a short silence closes a relay, so that only requests in flight are
+  /// force-closed.
   package let quietEnd: MonotonicTime
-  /// What is still open is force-closed.
+  /// When the remaining connections are force-closed.
   package let deadline: MonotonicTime
 
   package init(start: MonotonicTime, timeout: Duration) {

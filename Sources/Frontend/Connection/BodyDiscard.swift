@@ -70,7 +70,7 @@ enum BodyDiscard {
     }
   }
 
-  /// What remains of both limits; nil where one of them is exceeded.
+  /// What remains of the content limit and the framing limit; nil if either is exceeded.
   private static func left(
     _ contentLeft: UInt64, _ framingLeft: UInt64, content: Int, framing: Int
   ) -> (UInt64, UInt64)? {

@@ -7,8 +7,8 @@ package enum CloseReason: String, Sendable, CaseIterable {
   case noData = "no_data"
   /// The client closed the connection after its responses, or in the middle of a request.
   case endOfStream = "eof"
-  /// Closed after a response: the client asked for that, sent `Expect: 100-continue`, reached the
-  /// limit of requests, or was held until its hold expired.
+  /// Closed after a response, because the client asked for that or sent `Expect: 100-continue`, the
+  /// connection reached its request limit, or the request's hold expired.
   case responded = "answered"
   case keepAliveTimeout = "keepalive"
   /// It was idle or stalled, and a new connection needed its slot.
@@ -26,7 +26,7 @@ package enum CloseReason: String, Sendable, CaseIterable {
   /// Its handshake was evicted, or was queued for too long.
   case overload
   case handshakeFailed = "handshake_failed"
-  /// The client's certificate was accepted in the handshake, and is not any more.
+  /// The client's certificate was accepted in the handshake, but is no longer trusted.
   case clientCertificate = "client_certificate"
   /// After the handshake, the client sent an invalid TLS record or an alert.
   case tlsError = "tls_error"
@@ -58,7 +58,8 @@ package enum CloseReason: String, Sendable, CaseIterable {
     }
   }
 
-  /// The outcome of a connection that ends like this before its first response.
+  /// The failure to count if a connection ends for this reason before its first response; nil if
+  /// none is counted.
   var outcome: Outcome? {
     switch self {
     case .proxyHeader: .missingProxyHeader
@@ -73,7 +74,7 @@ package enum CloseReason: String, Sendable, CaseIterable {
 }
 
 extension TLSFailure {
-  /// Nil for a reset, with which some health checks end.
+  /// The failure to count; nil for a reset, because some health checks end with a reset.
   var outcome: Outcome? {
     switch reason {
     case .connectionReset: nil
@@ -89,6 +90,6 @@ extension TLSFailure {
 }
 
 extension CloseReason {
-  /// The client has ended the connection, or has asked for that.
+  /// Whether the client has ended the connection, or has asked the server to close it.
   var isClientsDoing: Bool { self == .endOfStream || self == .reset || self == .responded }
 }

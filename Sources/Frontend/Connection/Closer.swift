@@ -14,21 +14,22 @@ struct Closer {
     self.context = context
   }
 
-  /// Ends a connection without a request in flight. It lingers while responses are in the kernel.
+  /// Ends a connection that has no request in flight. It lingers if responses are still unsent.
   func gracefully(_ reason: CloseReason) -> Step {
     transport.hasSentEverything ? immediately(reason) : .linger(reason)
   }
 
   /// Sends close_notify if the kernel takes it, and does not wait for the client's.
   func immediately(_ reason: CloseReason) -> Step {
-    // Checked before close_notify, which may have to wait although the client read every response.
+    // An evicted connection with unsent responses is reset. Check before sending close_notify,
+    // which may stay in the kernel's queue although the client has read every response.
     if reason == .evicted, !transport.isKernelQueueEmpty { transport.limitOrphan(to: .zero) }
     transport.queueCloseNotify()
     _ = transport.send()
     return .close(reason)
   }
 
-  /// The client has asked to close the connection, and has sent its whole request.
+  /// Sends FIN to a client that has asked to close the connection and has sent its whole request.
   func afterLastResponse(_ reason: CloseReason) -> Step {
     transport.shutdownWriting()
     return transport.isKernelQueueEmpty
@@ -66,7 +67,7 @@ struct Closer {
   /// Bounds what the kernel keeps for the socket after it is closed.
   func prepareClose(_ reason: CloseReason, isBodyFinished: Bool) {
     transport.discardUnsent()
-    // The response was held back for the rest of the request, which will not be read any more.
+    // The response was corked to wait for the rest of the body, which will no longer be read.
     if !isBodyFinished { transport.uncork() }
     if transport.isOrphanLimited || transport.isKernelQueueEmpty { return }
     let isLate = reason == .writeTimeout || reason == .overflow
@@ -75,12 +76,12 @@ struct Closer {
   }
 }
 
-/// Limits the closed sockets on which the kernel still sends responses. No other limit counts their
-/// memory.
+/// Limits the number of *orphans*: closed sockets on which the kernel still sends responses. No
+/// other limit counts their memory.
 struct OrphanLimit {
   private let countMax: Int
   private let timeout: Timeout
-  /// When the kernel gives up on each: a ring, in that order.
+  /// When the kernel gives up on each orphan. It is a ring buffer that starts at `oldest`.
   private var ends: [MonotonicTime] = []
   private var oldest = 0
 

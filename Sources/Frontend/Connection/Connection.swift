@@ -21,7 +21,7 @@ import Sys
 /// Any step can leave bytes to send. While some remain, the connection reads nothing, and the
 /// phase's deadline keeps running.
 final class Connection {
-  /// A phase gets this much more, once, if the worker was too late to handle all its input.
+  /// A deadline is extended by this much, once, if the worker was too late to handle all input.
   private static let extraTime: Duration = .seconds(1)
 
   let slot: Int
@@ -39,7 +39,7 @@ final class Connection {
   /// The time slice ended before the work did.
   private(set) var hasMoreWork = false
   private var hasExtraTime = false
-  /// When the client last read a part of a response that did not fit into the socket.
+  /// When the socket last took some of the unsent bytes, but not all.
   private var lastPartialSend = MonotonicTime.zero
 
   // The worker's bookkeeping.
@@ -74,14 +74,16 @@ final class Connection {
     return transport.unsentBytes > 0 ? interest.subtracting(.read).union(.write) : interest
   }
 
-  /// Where a PROXY header is optional, a connection without one is waiting for its request.
+  /// The phase whose timeout applies. If the PROXY header is optional, a connection that has not
+  /// sent one is timed as if it were waiting for its request.
   private var timedPhase: ConnectionPhase {
     let skipsHeader =
       phase == .readingProxyHeader && opening.service.listener.proxyProtocol.skipsHeader
     return skipsHeader ? .readingHead(.due) : phase
   }
 
-  /// A stop shortens the deadline only of a held request, or of a connection without a request.
+  /// When the current phase times out. A stop brings this forward only for a held request, or for a
+  /// connection without a request.
   var deadline: MonotonicTime {
     let usual = since + timedPhase.timeout(context.limits.timeouts, hold: exchange.holdTimeout)
     let drain = context.drain
@@ -97,10 +99,10 @@ final class Connection {
     return isInFlight ? usual : min(usual, since + context.limits.timeouts.shutdownFirstByte)
   }
 
-  /// Input has arrived that would be progress, and the worker has not read it yet.
+  /// Whether unread input would advance the connection, which is then not stalled.
   var hasPendingInput: Bool {
     switch phase {
-    // What follows the last response is only discarded, and could come without end.
+    // Input after the last response is discarded, so it is no progress, and it may never end.
     case .lingering: false
     case .handshaking, .readingHead:
       isInRunQueue || transport.unsentBytes == 0 && transport.checkReadable()
@@ -114,7 +116,7 @@ final class Connection {
     case .readingProxyHeader, .handshaking: transport.hasReceived
     case .readingHead(.due), .readingHead(.idle), .closed: false
     case .handshakeQueued, .readingHead(.begun), .holding, .writingResponse, .discardingBody: true
-    // The end of a rejected request is unknown.
+    // The end of a refused request is unknown, so the client may still be sending it.
     case .lingering(.badRequest, _), .lingering(.clientCertificate, _): true
     // Many clients read the response only after they have sent the whole body.
     case .lingering: !exchange.isBodyFinished || !transport.hasSentEverything
@@ -129,7 +131,7 @@ final class Connection {
     if event.isBroken { return run(handleSocketError()) }
     if event.isReadable { transport.becomeReadable() }
     if event.isHangup { peerFinished() }
-    // Both directions are closed. A held connection reads nothing that would show this.
+    // Both directions are closed. A held connection does not read, so it must notice that here.
     if event.isShutDown, phase.isHolding { close(.abandonedHold) }
     if !isInRunQueue { advance() }
   }
@@ -146,7 +148,7 @@ final class Connection {
   func runHandshakeStep() -> Bool {
     let wasStarted = transport.hasSentServerHello
     let waited = opening.timeInQueue
-    // Time in the queue is not the client's fault.
+    // Time in the queue does not count against the client's timeout, or as a stall.
     since = since + waited
     lastProgress = lastProgress + waited
     enter(.handshaking)
@@ -155,7 +157,8 @@ final class Connection {
     let hasStarted = !wasStarted && transport.hasSentServerHello
     let isFull = hasStarted && !transport.isResumed
     if hasStarted { lastProgress = context.now }
-    // A request that came with the last handshake message gets its response with the tickets.
+    // If a request came with the last handshake message, serve it now, so that the response and the
+    // session tickets are sent together.
     if step.phase == .readingHead(.due), transport.isReadable {
       enter(.readingHead(.due))
       step = runStage()
@@ -164,7 +167,7 @@ final class Connection {
     return isFull
   }
 
-  /// Calls the responder again, after a publication or, without `mayHold`, to end the wait.
+  /// Passes the held request to the responder again. If `mayHold` is false, the hold ends.
   func retryHeldRequest(mayHold: Bool) {
     guard phase.isHolding else { return }
     beginSlice()
@@ -192,11 +195,12 @@ final class Connection {
       case .discardingBody: .linger(.bodyTimeout)
       case .lingering(let reason, _), .closed(let reason): .close(reason)
       }
-    // It may have had its time slice already, so it continues in the next iteration.
+    // The connection may have used its time slice already, so it continues in the next iteration.
     run(Step(phase: step.phase, action: .yield))
   }
 
-  /// Reads what has arrived, and closes the connection if it is idle and first in the schedule.
+  /// Reads pending input. Then closes the connection if it is idle and its scheduled close is at
+  /// most one timer tick away.
   func beginStop() {
     _ = transport.checkReadable()
     if !isInRunQueue { advance() }
@@ -209,7 +213,8 @@ final class Connection {
   /// Closes the connection, because the shutdown timeout is over.
   func forceClose() {
     retryHeldRequest(mayHold: false)
-    // A late worker has not seen the last requests. They are served, or count as dropped.
+    // The worker may not have read the last requests yet. Read them, so that they are served or
+    // counted as dropped.
     if !isInFlight, transport.hasUnreadBytes, transport.checkReadable() { advance() }
     let reason: CloseReason = if case .lingering(let first, _) = phase { first } else { .drained }
     close(isInFlight ? .shutdownTimeout : reason)
@@ -220,7 +225,7 @@ final class Connection {
     switch phase {
     case .handshaking, .handshakeQueued:
       close(transport.hasReceived || transport.hasUnreadBytes ? .overload : .evicted)
-    // The first reason would hide that the client may lose responses.
+    // If responses are unsent, count an eviction: the original reason would hide their loss.
     case .lingering(let reason, _): close(transport.hasSentEverything ? reason : .evicted)
     default: run(closer.immediately(.evicted))
     }
@@ -242,7 +247,7 @@ final class Connection {
       if let next = step.phase { enter(next) }
       if phase.isClosed { break }
       let unsent = transport.unsentBytes
-      // With `withEnd` the kernel holds the bytes back for the FIN, so that must follow at once.
+      // `withEnd` makes the kernel hold the bytes until the FIN, so use it only if the FIN is next.
       switch transport.send(withEnd: step.action == .proceed && phase.endsOnceSent) {
       case .sent where step.action == .proceed:
         step = runStage()
@@ -273,7 +278,7 @@ final class Connection {
     }
   }
 
-  /// Returns borrowed blocks to the pool.
+  /// Ends the time slice, and returns borrowed buffer blocks to the pool.
   private func endSlice(hasMoreWork: Bool) {
     if reportFault() { return close(.internalError) }
     self.hasMoreWork = hasMoreWork

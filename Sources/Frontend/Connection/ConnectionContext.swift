@@ -88,7 +88,7 @@ final class PeerInfo {
   var proxiedClient: SocketAddress?
   var vpcEndpointID: String?
   var clientClass = ClientClass.light
-  /// Why it will not be served, where the `CloseReason` is too coarse for that.
+  /// Why the connection failed, if known more exactly than its `CloseReason` says; otherwise nil.
   var failure: Outcome?
 
   init(id: UInt64, token: UInt64, address: SocketAddress) {

@@ -12,14 +12,14 @@ enum ConnectionPhase: Equatable {
   case readingProxyHeader
   /// The client's next handshake message has not arrived.
   case handshaking
-  /// It has arrived, and waits unread in the `HandshakeQueue`.
+  /// The client's next handshake message has arrived, and waits unread in the `HandshakeQueue`.
   case handshakeQueued
   case readingHead(HeadProgress)
   /// The request head is complete, and waits for an active node.
   case holding(isHalfClosed: Bool)
   case writingResponse(then: AfterResponse)
-  /// The response is sent, and the rest of the request's body is read and discarded. With a reason,
-  /// the connection closes after that.
+  /// The response is sent, and the rest of the request's body is read and discarded. The connection
+  /// then closes for the given reason, or stays open if that is nil.
   case discardingBody(then: CloseReason?)
   /// Nothing more is sent, and input is discarded. Closing at once could send a reset, which
   /// destroys the last response.
@@ -29,7 +29,7 @@ enum ConnectionPhase: Equatable {
   enum HeadProgress {
     /// Nothing of the connection's first request has arrived.
     case due
-    /// Nothing of a further request has, as the last read confirmed.
+    /// No byte of the next request has arrived, as the last read confirmed.
     case idle
     /// Part of a request has arrived, or no read has checked yet.
     case begun
@@ -74,7 +74,8 @@ extension ConnectionPhase {
   /// The events to wait for while nothing is unsent.
   var interest: Interest {
     switch self {
-    // An incomplete header stays in the kernel, so only a hangup shows that the rest will not come.
+    // An incomplete header is only peeked at, so no read reports the end of the stream. The hangup
+    // event does.
     case .readingProxyHeader: [.read, .hangup]
     case .handshaking, .readingHead, .discardingBody, .lingering: .read
     case .handshakeQueued, .holding(isHalfClosed: false): .hangup
@@ -117,7 +118,7 @@ extension ConnectionPhase {
   var isLingering: Bool { if case .lingering = self { true } else { false } }
   var isClosed: Bool { if case .closed = self { true } else { false } }
 
-  /// FIN follows as soon as everything is sent.
+  /// Whether a FIN follows as soon as everything is sent.
   var endsOnceSent: Bool {
     switch self {
     case .writingResponse(then: .close), .writingResponse(then: .linger): true

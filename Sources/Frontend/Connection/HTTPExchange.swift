@@ -5,11 +5,11 @@ import Sys
 
 /// The requests and responses of one connection: its input buffer, parser, body and hold.
 ///
-/// Connections are kept alive by default. One request per connection would end the hang when a
-/// redirector's host dies, but only behind a load balancer that tries another host. Behind any
-/// other, more calls would fail.
+/// Connections are kept alive by default, although a client can hang on one when a redirector's
+/// host dies. `FrontendLimits.Capacity.requestsPerConnection` explains the trade-off.
 struct HTTPExchange {
-  /// This much of a body counts as progress. Otherwise a few slow clients could keep every slot.
+  /// A client must send this much of a body to count as making progress. Otherwise a few slow
+  /// clients could avoid eviction and keep every connection slot.
   private static let bodyProgressBytes = 16 << 10
 
   private let transport: Transport
@@ -24,11 +24,11 @@ struct HTTPExchange {
   /// How many requests got a response.
   private(set) var requests = 0
   private var requestsLeftInSlice = 0
-  /// How long the held request may wait in all.
+  /// How long the held request may wait in total.
   private(set) var holdTimeout = Timeout.zero
   /// The client has closed, or at least half-closed, its connection during a hold.
   private(set) var hasAbandonedHold = false
-  /// Of the last request that was held.
+  /// The hold of the last request that was held.
   private var hold = Hold()
 
   init(
@@ -47,7 +47,7 @@ struct HTTPExchange {
   private var closer: Closer { Closer(transport, context) }
 
   mutating func beginSlice() { requestsLeftInSlice = context.limits.budget.sliceRequests }
-  /// Mutating, or the caller would copy this whole structure for each request.
+  /// This is `mutating` so that the caller does not copy the whole structure for each request.
   mutating func endSlice() { input.returnBlock(spare: Transport.readBytesMin) }
   func dropInput() { input.removeAll() }
 
@@ -162,8 +162,9 @@ struct HTTPExchange {
     requestsLeftInSlice = max(0, requestsLeftInSlice - cost)
     consume(head)
     let next = afterResponse(to: head, keepsAlive: settings.keepsAlive)
-    // Many clients abandon a connection that responds before they have sent the whole request. Only
-    // this response may be held back for that: those before it belong to complete requests.
+    // Many clients abandon the connection if a response arrives before they have sent the whole
+    // request. So cork the socket while the body arrives, unless that would also delay responses to
+    // earlier requests.
     if case .discardBody = next, !followsBatch { transport.cork() }
     return .enter(.writingResponse(then: next))
   }
@@ -194,18 +195,18 @@ struct HTTPExchange {
     guard head.keepsAlive, !head.expectsContinue, !isBodyTooLarge(head) else { return false }
     let requestsMax = context.limits.capacity.requestsPerConnection
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
-    // Another redirector may know the active node, and only a new connection can reach that one.
-    // In return, once a Classic ELB has dropped all hosts, clients that had a pooled connection
-    // also come back only when its health checks pass.
+    // Close after an expired hold, so that the client's retry can reach another redirector, which
+    // may know the active node. The cost: if a Classic ELB has dropped all hosts, the client cannot
+    // reconnect until the ELB's health checks pass again.
     if hasHoldExpired { return hasMore(after: head) }
     guard context.drain.closesConnections, !hasMore(after: head) else { return true }
     return !context.drain.closesAfterResponse(
       peer.token, isCongested: context.isCongested, now: context.now)
   }
 
-  /// Whether the client has pipelined something after this whole request, which is served before
-  /// a close. A request after an unfinished body is not served, and its client knows that it may
-  /// send it again (RFC 9112 §9.3.2).
+  /// Whether this request is complete and more input follows it. Such a pipelined request is served
+  /// before the connection closes. A request behind an unfinished body is not served, and its
+  /// client knows that it may send it again (RFC 9112 §9.3.2).
   private func hasMore(after head: RequestHead) -> Bool {
     var body = BodyDiscard(head.framing, limits: context.limits)
     let rest = input.count - head.headBytes
@@ -224,7 +225,7 @@ struct HTTPExchange {
     // Many clients read the response only after they have sent the whole body.
     if !body.isFinished, !isTooLarge, !head.expectsContinue { return .discardBody(then: reason) }
     transport.queueCloseNotify()
-    // Only a client that has asked to close the connection knows that it must send nothing more.
+    // Skip lingering only if the client asked to close. Any other client may still send a request.
     let isDone = !head.keepsAlive && body.isFinished && input.isEmpty && !transport.isReadable
     return isDone ? .close(reason) : .linger(reason)
   }
@@ -243,7 +244,7 @@ struct HTTPExchange {
     if input.isEmpty { return }
     switch input.withBytes({ body.discard($0) }) {
     case .needsMore(let used), .finished(let used): input.consume(used)
-    // It stays in the buffer: `discardBody` finds the error again after the response is sent.
+    // The body stays in the buffer, so `discardBody` finds the error again after the response.
     case .tooLarge, .malformed: break
     }
   }
@@ -284,13 +285,14 @@ struct HTTPExchange {
 
   // MARK: Holds
 
-  /// A held request stays in the buffer, and is parsed again.
+  /// Parses the held request again, which has stayed in the buffer, and responds or keeps holding.
   mutating func retryHeld(since: MonotonicTime, mayHold: Bool) -> Step {
     guard case .complete(let head) = input.withBytes({ parser.parse($0) }) else {
       context.buffers.faults.report("a held request is incomplete")
       return .close(.internalError)
     }
-    // No event reports input during a hold, and closing with unread input would send a reset.
+    // Check for input, which no event reports during a hold. Closing with unread input would send a
+    // reset.
     _ = transport.checkReadable()
     return respond(to: head, heldSince: since, mayHold: mayHold, followsBatch: false)
   }
@@ -301,7 +303,8 @@ struct HTTPExchange {
     if isNew { context.counts.events.add(.hold) }
   }
 
-  /// A close looks like a half-close until something is sent, so both count.
+  /// Records that the client has left during a hold. A half-close counts too, because the server
+  /// cannot tell it from a close without sending something.
   mutating func abandonHold() {
     if hasAbandonedHold { return }
     hasAbandonedHold = true

@@ -13,7 +13,7 @@ struct HandshakeStage {
 
   /// The client has shut down its sending side.
   var hasPeerFinished = false
-  /// Whether `ConnectionLimits` counts the connection, and its unfinished handshake, for the client.
+  /// Whether the connection, and its unfinished handshake, count against the per-client limits.
   private(set) var isConnectionCounted = false
   private(set) var isHandshakeCounted = false
   /// The time of `accept`, or of the PROXY header.
@@ -31,7 +31,7 @@ struct HandshakeStage {
   }
 
   mutating func start() -> Step {
-    // With a PROXY header, only that names the client, so it is admitted later.
+    // If a PROXY header is expected, the per-client limit is checked once it has named the client.
     !service.listener.proxyProtocol.isOff || admit() ? .wait : .close(.addressLimit)
   }
 
@@ -58,7 +58,8 @@ struct HandshakeStage {
       context.buffers.faults.report("a PROXY header is read where none is expected")
       return .wait
     }
-    // Only once it has sent something: a TCP health check may come from anywhere.
+    // Refuse an untrusted peer only once it has sent something, because a TCP health check may come
+    // from any address.
     if !transport.hasReceived, service.listener.proxyProtocol.refuses(peer.address) {
       guard transport.hasUnreadBytes else { return hasPeerFinished ? .close(.noData) : .wait }
       context.counts.events.add(.refusedProxySource)
@@ -94,8 +95,8 @@ struct HandshakeStage {
 
   // MARK: TLS
 
-  /// Every step of a handshake is queued: verifying a client's certificate can cost as much as
-  /// responding to its ClientHello.
+  /// Queues the handshake once it has input. Every step is queued, because verifying a client's
+  /// certificate can cost as much as responding to its ClientHello.
   mutating func joinQueue() -> Step {
     guard transport.isReadable else { return .wait }
     if !isHandshakeCounted {
@@ -114,7 +115,8 @@ struct HandshakeStage {
   /// - Parameter refusePlainHTTP: responds to a client that does not speak TLS.
   mutating func handshake(refusePlainHTTP: () -> Step) -> Step {
     let isHello = !transport.hasSentServerHello
-    // No event has reported a client that disconnected while it was in the kernel's backlog.
+    // Under overload, skip the handshake of a client that disconnected in the kernel's backlog. No
+    // event has reported that yet.
     if isHello, context.isOverloaded, transport.hasPeerFinished { return abandon() }
     if !transport.hasSession, !beginSession() { return .close(.handshakeFailed) }
     let progress = transport.handshake()
@@ -134,16 +136,16 @@ struct HandshakeStage {
       case .httpRequest:
         transport.fallBackToPlain()
         return refusePlainHTTP()
-      // An alert tells the client why.
+      // Linger if there is an alert to send, which tells the client why the handshake failed.
       default:
         return transport.unsentBytes > 0 ? .linger(.handshakeFailed) : .close(.handshakeFailed)
       }
     }
   }
 
-  /// The client has disconnected before its ClientHello was read.
+  /// Closes a connection whose client has disconnected before its ClientHello was read.
   func abandon() -> Step {
-    // A TCP health check connects and closes without one.
+    // A TCP health check connects and closes without sending a ClientHello.
     guard transport.hasUnreadBytes else { return .close(reasonAtEndOfStream) }
     return .close(wasKeptWaiting ? .abandonedHandshake : .endOfStream)
   }
@@ -155,7 +157,8 @@ struct HandshakeStage {
       return transport.hasReceived || transport.hasUnreadBytes ? .reset : .noData
     }
     // A client that rejects our certificate sends an alert, and then resets the connection because
-    // it has not read all our messages. The alert can still be read, unless there is no time for it.
+    // it has not read all our messages. Read the alert to learn the reason, unless the handshake
+    // queue is congested.
     if context.isCongested { return .reset }
     transport.becomeReadable()
     switch transport.handshake() {
@@ -170,7 +173,8 @@ struct HandshakeStage {
     }
   }
 
-  /// Whether overload may be why the client has disconnected. Scanners do so at once.
+  /// Whether overload may be why the client has disconnected. A scanner disconnects without
+  /// waiting.
   private var wasKeptWaiting: Bool {
     context.isOverloaded || timeInQueue > context.limits.timeouts.handshakeDelayTarget
   }
@@ -178,7 +182,8 @@ struct HandshakeStage {
   private var reasonAtEndOfStream: CloseReason { transport.hasReceived ? .endOfStream : .noData }
 
   private func beginSession() -> Bool {
-    // No worker keeps a copy: a replaced private key would stay in memory until the next handshake.
+    // The context is loaded for each session. A cached context would keep a replaced private key in
+    // memory until the worker's next handshake.
     guard case .tls(let contexts) = service.listener.security else { return false }
     do {
       try transport.beginSession(contexts.load(), now: context.now)

@@ -51,7 +51,7 @@ struct ReadBudget {
     }
   }
 
-  /// Lowers the budget to what a TLS session has left of it.
+  /// Lowers the budget to `bytes`, to account for what a TLS session has read in this time slice.
   mutating func limit(to bytes: Int) {
     bytesLeft = min(bytesLeft, Int32(truncatingIfNeeded: bytes))
   }

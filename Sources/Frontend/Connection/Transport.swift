@@ -5,10 +5,9 @@ import TLS
 /// A socket, with or without TLS, and the bytes that are still to be sent. Only the transport knows
 /// whether the connection is encrypted.
 ///
-/// Everything to be sent (responses, alerts, session tickets, close_notify) collects in `unsent`,
-/// which belongs to this connection, and leaves in one `send`. A response over TLS is written into
-/// memory that is borrowed for one call, and encrypted before that call returns, so clear text is
-/// never stored.
+/// Everything to be sent (responses, alerts, session tickets, close_notify) is collected in
+/// `unsent`, and leaves in one `send`. With TLS, a response is written to scratch memory and
+/// encrypted within the same call, so clear text is never stored.
 ///
 /// This is a class, because the connection's stages share it.
 final class Transport {
@@ -133,8 +132,8 @@ final class Transport {
     return budget.count(result)
   }
 
-  /// Reads a PROXY header, and no byte after it. `header` is nil where `result` says why there was
-  /// nothing to parse.
+  /// Reads a PROXY header, and no byte after it. If there was nothing to parse, `header` is nil and
+  /// `result` says why.
   func readProxyHeader(
     _ parser: ProxyHeaderParser
   ) -> (result: ReadResult, header: ProxyParseResult?) {
@@ -142,7 +141,7 @@ final class Transport {
     let (result, parsed) = proxyHeader.read(socket, pool, parser)
     switch (result, parsed) {
     case (.wouldBlock, _), (_, .incomplete): isReadable = false
-    // The next message may not be there yet.
+    // Check whether any bytes follow the header yet.
     case (_, .complete): isReadable = socket.isReadable
     default: break
     }
@@ -185,8 +184,8 @@ final class Transport {
     }
   }
 
-  /// A response that is too long is truncated and fills the span to its last byte. Any other response
-  /// leaves at least one byte free.
+  /// Whether the response fitted into `output`. `write` provides one spare byte, so a full span
+  /// means that the response was truncated.
   @inline(__always)
   private func fits(_ output: borrowing OutputSpan<UInt8>) -> Bool {
     if !output.isFull { return true }
@@ -212,7 +211,7 @@ final class Transport {
   }
 
   func discardUnsent() { unsent.removeAll() }
-  /// Limits how long the kernel keeps what it has not sent when the connection is closed.
+  /// Limits how long the kernel keeps unsent bytes after the connection is closed.
   func limitOrphan(to timeout: Timeout) {
     socket.limitLinger(to: timeout)
     isOrphanLimited = true

@@ -17,11 +17,12 @@ final class ConnectionTable {
 
   private struct Slot {
     var connection: Connection?
-    /// Part of the token, so that an event for a closed connection does not find its successor.
+    /// Part of the poller token, so that an event for a closed connection does not reach the next
+    /// connection in this slot.
     var generation: UInt32 = 0
   }
 
-  /// How many connections with pending input the search for a stalled one skips in each list.
+  /// How many of the oldest connections in each list `longestStalled` examines.
   private static let searchLength = 16
 
   private var slots: [Slot] = []
@@ -44,7 +45,7 @@ final class ConnectionTable {
     let slot = connection.slot
     guard slots[slot].connection === connection else { return false }
     lists.remove(slot)
-    // The highest bit of a token marks a listener.
+    // The generation has 31 bits, because the highest bit of a token marks a listener.
     slots[slot] = Slot(generation: (slots[slot].generation &+ 1) & 0x7FFF_FFFF)
     freeSlots.append(slot)
     count -= 1
@@ -73,8 +74,9 @@ final class ConnectionTable {
 
   /// Moves a connection to the list and position that its state calls for.
   ///
-  /// - Parameter stalledBefore: a connection whose last progress is older goes to the front, so
-  ///   that a ClientHello sent byte by byte cannot hide behind newer connections.
+  /// - Parameter stalledBefore: a connection without progress since this time goes to the oldest
+  ///   end, where eviction looks first. Otherwise a client that sends its ClientHello byte by byte
+  ///   would keep rejoining the list as the newest.
   func update(_ connection: Connection, stalledBefore: MonotonicTime) {
     let slot = connection.slot
     let time = connection.lastProgress
@@ -93,8 +95,8 @@ final class ConnectionTable {
     }
   }
 
-  /// The connection that has waited longest for its client. One with pending input is not stalled:
-  /// the worker is late.
+  /// The connection that has waited longest for its client. Connections with pending input are
+  /// skipped, because they wait for the worker.
   var longestStalled: Connection? {
     [List.idle, .handshaking, .active].compactMap { list in
       lists.slots(list.rawValue).prefix(Self.searchLength).compactMap(find(slot:))

@@ -3,49 +3,51 @@ import Sys
 
 /// Decides when a worker closes each connection during a drain, a quick restart and a stop.
 ///
-/// Clients reconnect at once, and come back here until their load balancer has noticed. If every
-/// response closed its connection, every request would cost a TLS handshake. So connections are
-/// closed at a pace at which their handshakes take half of the worker's time.
+/// A client whose connection is closed reconnects at once, and reaches this redirector again until
+/// the load balancer notices the drain. If every response closed its connection, every request
+/// would cost a TLS handshake. So closes are *paced*: the resulting handshakes take half of the
+/// worker's time. During a stop, the *schedule* gives each open connection a time to close.
 ///
-/// A quick restart is prepared at the same pace, so that a client with a pool reconnects instead of
-/// sending its next request into a closed connection. This delays the restart, and busy clients pay
-/// a handshake for each call meanwhile. Connections beyond that pace are still closed while idle,
-/// and a request can still cross such a close.
+/// Before a quick restart, responses close their connections at the same pace, so that a client
+/// with a pool reconnects instead of sending its next request into a closed connection. This delays
+/// the restart, and busy clients pay a handshake for each call meanwhile. Connections that remain
+/// are closed while idle, which can race with a new request.
 ///
 /// Health checks pass throughout a quick restart. The health port is then closed until the next
 /// process has started, so at most one check fails. A client that stalls in its request can keep
 /// new clients waiting in the socket unit for ten seconds.
 final class DrainController {
-  /// How far closes may run ahead of their pace, so that a few connections close at once.
+  /// How far closes may run ahead of the pace, so that the first few need not wait.
   private static let burst: Duration = .milliseconds(100)
-  /// The same in a quick restart, where a connection that stays open is soon closed while idle.
+  /// Replaces `burst` in a quick restart. It is larger, because a connection that no response
+  /// closes is soon closed while idle, which can lose a request.
   private static let restartBurst: Duration = .seconds(1)
-  /// What a new connection costs besides the response to its ClientHello.
+  /// The CPU time of a new connection, apart from the response to its ClientHello.
   private static let connectionCost: Duration = .microseconds(250)
-  /// How long connections stay after the workers have stopped accepting, so that a response can
-  /// close the busy ones. New clients wait for the next process meanwhile.
+  /// How long connections accepted during a stop stay open after the workers stop accepting, so
+  /// that a response can close the busy ones. New clients wait for the next process meanwhile.
   private static let lastResponseTime: Duration = .milliseconds(250)
   /// How long a handshake may wait for its client while new clients wait for the next process. That
   /// allows for two round trips on a long path, and a retransmission.
   private static let restartHandshakeTime: Duration = .seconds(2)
-  /// Assumed until a full handshake has been measured: that of an RSA-4096 key.
+  /// The cost of a handshake with an RSA-4096 key, assumed until a full handshake is measured.
   private static let worstHandshakeCost: Duration = .milliseconds(5)
 
   private let state: FrontendState
   private let timeouts: FrontendLimits.Timeouts
   private let hasTLS: Bool
-  /// A moving average.
+  /// The moving average of a full handshake's duration; nil until one is measured.
   private var handshakeCost: Duration?
-  /// During a drain or a restart: the time up to which closes have used up their pace.
+  /// When the next close is due, during a drain or a restart. Each close moves it on by `pace`.
   private var pacedUntil = MonotonicTime.zero
   /// During a stop: when each connection that was open at its start is closed, by token.
   private var schedule: [UInt64: MonotonicTime] = [:]
-  /// A response closes its connection this much before its scheduled time. That is safer than
-  /// closing it while it is idle, which can cross a request (RFC 9112 §9.5).
+  /// A response may close its connection this long before the scheduled time. That is safer than
+  /// closing an idle connection, which can race with a new request (RFC 9112 §9.5).
   private var lead = Duration.seconds(1)
   /// The end of the schedule. The worker accepts connections until then.
   private(set) var scheduleEnd = MonotonicTime.zero
-  /// No request is held beyond this time, so that its client can still send the rest of its body.
+  /// During a stop, holds end at this time, which leaves clients time to finish sending a body.
   private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
   /// Whether this worker has begun to stop.
   private(set) var isStopping = false
@@ -57,10 +59,11 @@ final class DrainController {
     self.hasTLS = hasTLS
   }
 
-  /// Health checks fail. This holds for all workers from the same moment.
+  /// Whether health checks fail. All workers see a change at the same moment.
   var isDraining: Bool { state.lifecycle.isDraining }
 
-  /// A quick restart is being prepared or under way, so no load balancer sends new clients elsewhere.
+  /// Whether a quick restart is being prepared or is under way. Load balancers keep sending new
+  /// clients here meanwhile.
   var isRestarting: Bool { state.lifecycle.isRestarting }
 
   /// Responses may close their connections. In a restart they do so while health checks pass.
@@ -76,13 +79,14 @@ final class DrainController {
       ? ((handshakeCost ?? Self.worstHandshakeCost) + Self.connectionCost) * 2 : .zero
   }
 
-  /// Spreads the idle connections over the schedule. The others get its end.
+  /// Schedules the idle connections to close at even intervals, and all others at `scheduleEnd`.
   ///
-  /// - Parameter deadline: only a second away if relays have taken the rest of the stop.
+  /// - Parameter deadline: when connections are force-closed. It may be only a second away, if the
+  ///   stop has waited for relays first.
   func beginStop(idle: [UInt64], all: [UInt64], now: MonotonicTime, deadline: MonotonicTime) {
     isStopping = true
     let remaining = max(.zero, deadline - now)
-    // The schedule may take half of the time, and closing needs some too.
+    // The schedule may take half of the remaining time, so `lead` gets at most a quarter.
     lead = min(lead, remaining / 4)
     holdsEnd = now + max(remaining / 2, remaining - .nanoseconds(timeouts.body.nanoseconds))
     let spread = min(.nanoseconds(timeouts.closeSpread.nanoseconds), remaining / 2)
@@ -90,27 +94,29 @@ final class DrainController {
     scheduleEnd = now + length
     for token in all { schedule[token] = scheduleEnd }
     for (index, token) in idle.enumerated() { schedule[token] = now + length / idle.count * index }
-    // After a short schedule, connections that arrive meanwhile do not prolong the stop.
+    // Connections that arrive during the stop stay open until `schedulesEnd`. A short schedule
+    // leaves that time unchanged, so that new connections do not prolong the stop.
     if length > Self.burst { state.extendSchedules(to: scheduleEnd) }
   }
 
   func endHolds(now: MonotonicTime) { holdsEnd = now }
 
-  /// The shutdown timeout is over.
+  /// Called when the shutdown timeout is over.
   func beginForceClose(now: MonotonicTime) {
     isStopping = true
     isForceClosing = true
     endHolds(now: now)
   }
 
-  /// During a stop: when a connection is closed. One that has arrived since stays until no worker
-  /// accepts any more, or its client would come back for yet another handshake.
+  /// When a stop closes this connection. A connection accepted during the stop stays open until no
+  /// worker accepts any more, or its client would reconnect here and cost another handshake.
   func closeTime(of token: UInt64) -> MonotonicTime {
     schedule[token] ?? max(scheduleEnd, state.schedulesEnd + min(lead, Self.lastResponseTime))
   }
 
-  /// In a quick restart: when a handshake is closed that has waited for its client since this time.
-  /// That client has sent no request. While a worker still accepts, the handshake delays nobody.
+  /// When a quick restart closes a handshake that has waited for its client since `since`. No
+  /// request is lost, because the client has sent none. The handshake stays while any worker still
+  /// accepts, because it delays nobody until then.
   func handshakeEnd(waitingSince since: MonotonicTime) -> MonotonicTime {
     max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }
@@ -122,7 +128,8 @@ final class DrainController {
     if isForceClosing { return true }
     if isStopping {
       if isCloseDue(token, now: now) { return true }
-      // After a drain, the busy clients have left. In a restart they are still here.
+      // A stop after a drain needs no paced closes, because the busy clients have left. In a quick
+      // restart they are still connected.
       guard isRestarting else { return false }
     }
     let burst = isRestarting ? Self.restartBurst : Self.burst

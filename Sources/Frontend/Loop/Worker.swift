@@ -17,7 +17,8 @@ final class Worker: ConnectionSink {
   private(set) var handshakes: HandshakeQueue
   /// Tokens of connections that have used up their time slice, and continue in this order.
   private(set) var runQueue: [UInt64] = []
-  /// Tokens of connections whose held request is retried, because something was published.
+  /// Tokens of connections whose held request must be retried, because `ActiveNodeCell` has
+  /// changed.
   private(set) var retries: ArraySlice<UInt64> = []
 
   private let services: [HTTPService]
@@ -115,7 +116,8 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Closed connections do not count: more of those could join in one iteration than leave.
+  /// Takes the connections to resume in this iteration. Closed connections do not count against the
+  /// budget, or they could join the queue faster than they leave it.
   private func dequeueRunnable() -> [UInt64] {
     var taken = [UInt64]()
     var passed = 0
@@ -133,8 +135,8 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// A client that has only shut down its sending side can still read a response. But most such
-  /// clients have disconnected, so they get at most a quarter of the holds.
+  /// Ends this hold if half-closed connections have more than a quarter of the holds. A half-closed
+  /// client can still read a response, but most such clients have disconnected.
   private func limitHalfClosedHolds(_ token: UInt64) {
     let capacity = context.capacity
     guard connections.count(.heldHalfClosed) > capacity.share(of: capacity.holds.limit / 4) else {
@@ -167,7 +169,7 @@ final class Worker: ConnectionSink {
 
   private func publishCounts() {
     let counts = context.counts
-    // All responses of an iteration share its duration, so that no request has to read the clock.
+    // Each response is recorded with the iteration's duration, to save a clock read per request.
     let length = time.monotonic().nanoseconds - context.now.nanoseconds
     counts.iterationDurations.add(nanoseconds: length)
     counts.requestDurations.add(nanoseconds: length, times: context.responsesInIteration)
@@ -224,7 +226,8 @@ final class Worker: ConnectionSink {
   private func settle(_ connection: Connection) {
     let wasQueued = handshakes.contains(connection.slot)
     let joinsQueue = connection.phase == .handshakeQueued && !wasQueued
-    // Most handshakes leave the queue in the same iteration, so a new entry keeps its interest.
+    // A newly queued handshake keeps its epoll interest, because most handshakes leave the queue in
+    // the same iteration.
     if !joinsQueue { register(connection) }
     if wasQueued, connection.phase != .handshakeQueued { handshakes.remove(connection.slot) }
     if case .closed = connection.phase { return remove(connection) }
@@ -243,7 +246,7 @@ final class Worker: ConnectionSink {
   }
 
   private func register(_ connection: Connection) {
-    // The run queue brings a connection back without an event.
+    // A connection with more work needs no event, because the run queue resumes it.
     guard let wanted = connection.interest, wanted != connection.registeredInterest,
       !connection.hasMoreWork
     else { return }
@@ -271,7 +274,7 @@ final class Worker: ConnectionSink {
 
   private func beginStop(deadline: MonotonicTime, keepsHolds: Bool) {
     if context.drain.isStopping { return }
-    // A socket closes with the last reference to its connection, so this list holds none.
+    // Keep only tokens: a reference to a closed connection would keep its socket open.
     let all = connections.all.map(\.token)
     context.drain.beginStop(
       idle: connections.tokens(.idle), all: all, now: context.now, deadline: deadline)

@@ -7,7 +7,7 @@ package import Telemetry
 /// Listeners that are not public have workers of their own, so that operators and health checks
 /// never wait behind the handshakes of clients, nor behind each other.
 package final class WorkerPool: Server {
-  /// The public one first.
+  /// One group for each listener name. The public group is first.
   private let parts: [WorkerGroup]
 
   package init(_ configuration: FrontendConfiguration, lifecycle: Lifecycle) throws(SystemError) {
@@ -48,7 +48,7 @@ package final class WorkerPool: Server {
     return parts.flatMap(\.counts).families(listeners: parts.map(\.name), log: log) + [open]
   }
 
-  /// Operators and health checks on ports of their own do not count.
+  /// Reports the traffic of the public listeners, without the admin and health ports.
   package func report(into traffic: inout Traffic) { publicWorkers.counts.add(to: &traffic) }
 }
 

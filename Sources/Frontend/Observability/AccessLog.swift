@@ -7,7 +7,7 @@ package enum AccessLogMode: Sendable {
   case off, withoutPath, withPath
 }
 
-/// Writes one line for each request. It never has a query, a header or a body.
+/// Writes one line for each request. A line never contains a query, a header or a body.
 struct AccessLog {
   let mode: AccessLogMode
   let writer: LogWriter
@@ -33,7 +33,8 @@ struct AccessLog {
     writer.write(line)
   }
 
-  /// Without method and path: in a malformed request, those could be any part of it.
+  /// Logs a refused request without its method and path. In a malformed request, those could be any
+  /// part of the request.
   func writeRejection(
     status: Int, since start: MonotonicTime, _ peer: PeerInfo, _ transport: Transport
   ) {

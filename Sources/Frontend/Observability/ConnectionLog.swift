@@ -7,7 +7,7 @@ import Telemetry
 /// at will are rate-limited, and each bug of this program is logged once.
 final class ConnectionLog {
   private let log: Log
-  /// Reading `log.logLevel` would copy its handler, for each connection.
+  /// Cached, because reading `log.logLevel` for each connection would copy the log's handler.
   private let isDebug: Bool
   private var proxyLimiter = LogLimiter()
   private(set) var reportedFaults: Set<String> = []

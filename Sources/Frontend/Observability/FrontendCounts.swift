@@ -81,7 +81,7 @@ enum MethodLabel: String, CaseIterable {
       }
   }
 
-  /// - Parameter bytes: begin with the head.
+  /// - Parameter bytes: the bytes from which `head` was parsed.
   init(_ head: RequestHead, _ bytes: Span<UInt8>) {
     self.init(head.method)
     guard case .other = self else { return }

@@ -25,7 +25,8 @@ extension [FrontendCounts] {
 
   /// The open connections of a listener's workers, by state.
   func openConnections(of listener: Listener.Name) -> [MetricSample] {
-    // The workers keep running during a scrape, but the states must add up to the total.
+    // The gauges change during a scrape. Cap each state at what remains, so that the states add up
+    // to the total.
     var rest = map(\.gauges).sum(.connections)
     let states: [(String, FrontendCounts.Gauge?)] = [
       ("handshake", .handshakes), ("idle", .idleConnections), ("held", .heldRequests),

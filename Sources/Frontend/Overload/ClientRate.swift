@@ -3,14 +3,15 @@ import Synchronization
 
 /// A client's priority in the `HandshakeQueue`.
 enum ClientClass {
-  /// A light client that has recently fetched the health path. If a load balancer's checks fail, it
-  /// sends all clients to the remaining servers.
+  /// A light client that has recently fetched the health path. It has priority because a load
+  /// balancer whose checks fail sends all clients to the remaining redirectors.
   case healthChecker
   case light, heavy
 }
 
-/// Classifies clients by their connection rate, with a leaky bucket for each (GCRA). All workers
-/// share it: each would see only its share of a heavy client.
+/// Classifies clients as light or heavy by their connection rate, with a leaky bucket for each
+/// (GCRA). All workers share the buckets, because one worker sees only some of a client's
+/// connections.
 ///
 /// Clients are hashed into a fixed table, so that memory does not depend on their number. `Hasher`
 /// is seeded for each process, so an attacker cannot target another client's bucket.
@@ -23,7 +24,8 @@ final class ClientRate: Sendable {
   private static let burst: Duration = .seconds(2)
   /// However many connections a client has opened, it is light again after this long without one.
   private static let debtMax: Duration = .seconds(4)
-  /// Twice the longest interval between two checks of an AWS load balancer.
+  /// How long a client counts as a health checker: twice the longest interval between two checks of
+  /// an AWS load balancer.
   private static let healthCheckMemory: Duration = .seconds(600)
 
   private struct Bucket {
@@ -34,7 +36,8 @@ final class ClientRate: Sendable {
 
   private let buckets: Mutex<[Bucket]>
 
-  /// - Parameter buckets: with the default, 1 % of light clients share one with 300 heavy ones.
+  /// - Parameter buckets: with the default and 300 heavy clients, 1 % of light clients share a
+  ///   bucket with a heavy client.
   init(buckets: Int = 1 << 15) {
     self.buckets = Mutex(Array(repeating: Bucket(), count: buckets))
   }

@@ -19,7 +19,7 @@ final class ConnectionLimits: Sendable {
     holds = Semaphore(capacity.heldRequests)
     connectionsPerClient = PerClientSemaphore(capacity.connectionsPerClient)
     handshakesPerClient = PerClientSemaphore(capacity.handshakesPerClient)
-    // Only handshakes are queued by class.
+    // Only the handshake queue uses client classes, so one bucket is enough without TLS.
     rates = hasTLS ? ClientRate() : ClientRate(buckets: 1)
   }
 

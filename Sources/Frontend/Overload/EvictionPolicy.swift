@@ -2,8 +2,9 @@ import Sys
 
 /// Decides which connection is closed for a new one at the connection limit.
 struct EvictionPolicy {
-  /// Until then, congestion may be a burst whose clients can all be served. Go's clients give a TLS
-  /// handshake ten seconds, so older ones are lost anyway.
+  /// Queued handshakes are evicted only after congestion has lasted this long. Shorter congestion
+  /// may be a burst that can be served in full. Go clients give up on a handshake after ten
+  /// seconds.
   static let congestionMax: Duration = .seconds(10)
 
   enum Decision {

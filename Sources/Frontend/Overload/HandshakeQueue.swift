@@ -14,12 +14,12 @@ import Sys
 /// Strict arrival order is not the default, because under overload every client would wait for
 /// seconds and health checks would fail, as with nginx and HAProxy.
 struct HandshakeQueue {
-  /// Six handshakes of light clients run for each heavy one. Heavy ones must not starve: one
-  /// address may be a NAT gateway or a load balancer.
+  /// Six handshakes of light clients run for each handshake of a heavy client (see `ClientRate`).
+  /// Heavy clients must not starve: one address may be a NAT gateway or a load balancer.
   static let lightPerHeavy = 6
 
-  /// In the order in which they are served within a class. A handshake that the server has already
-  /// invested in comes before any ClientHello.
+  /// The lanes of light clients, then those of heavy clients, each in order of priority. A started
+  /// handshake has already cost CPU time, so it comes before a new ClientHello.
   private enum Lane: Int, CaseIterable {
     case lightStarted, healthChecker, light, heavyStarted, heavy
   }
