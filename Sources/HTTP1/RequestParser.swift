@@ -71,8 +71,8 @@ package struct RequestParser: Sendable {
       keepsAlive: !fields.hasConnectionClose
         && (version == .http11 || fields.hasConnectionKeepAlive),
       framing: framing,
-      // `Expect` is ignored in HTTP/1.0, and without a body the client does not wait (RFC 9110
-      // §10.1.1).
+      // `Expect: 100-continue` is ignored in HTTP/1.0, and without a body the client does not wait
+      // (RFC 9110 §10.1.1).
       expectsContinue: fields.expectsContinue && version == .http11 && framing != .none,
       isWebSocket: fields.upgradesToWebSocket,
       host: fields.host,

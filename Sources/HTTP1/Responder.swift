@@ -29,14 +29,14 @@ package protocol Responder: AnyObject {
   /// - Parameter waited: how long ago the request arrived.
   func holdTime(waited: Duration) -> Duration
 
-  /// Whether the last `.hold` counts in metrics and reports. A brief hold does not, but may count
-  /// when the request is retried and held again.
+  /// Whether the last `.hold` counts in metrics and reports. False while the target is only briefly
+  /// suspect. The same request may still count if it is retried and held again.
   var isHoldCounted: Bool { get }
 
   /// - Parameter isAbandoned: the client has closed its connection.
   func countHold(waited: Duration, isAbandoned: Bool)
 
-  /// Counts a 503, unless it went to a health check or to a client that had abandoned its hold.
+  /// Counts a 503. It is not called for a health check, or for a client that abandoned its hold.
   func countRefusal()
 
   /// The maximum size of a response in bytes, without the request's target.

@@ -45,7 +45,7 @@ package final class ConnectionSlots: Sendable {
     return !wasPending
   }
 
-  /// Evicts a connection if `requestEvictionByParent` has asked for that.
+  /// Evicts a connection if `requestEvictionByParent` has asked for that, and no slot is free yet.
   ///
   /// - Parameter evict: returns false if this loop has nothing to evict. The request then stays
   ///   pending for other loops.

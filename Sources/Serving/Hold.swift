@@ -5,12 +5,13 @@ package import Sys
 ///
 /// Held clients are released together, without pacing, because the redirector cannot know a
 /// leader's capacity. The burst can make a new leader on PostgreSQL storage seal itself. That also
-/// happens behind a plain load balancer, at twice the load. Vault's `max_parallel` prevents it.
+/// happens behind a plain load balancer, at twice the load. Lowering Vault's `max_parallel`
+/// prevents it.
 package struct Hold {
   /// When the client was first held; nil if it never was.
   package private(set) var since: MonotonicTime?
   private var hasPermit = false
-  /// False while the wait is too brief to count.
+  /// Whether `beginCounting` has been called.
   private var isCounted = false
 
   package init() {}

@@ -59,7 +59,7 @@ package enum CloseReason: String, Sendable, CaseIterable {
   }
 
   /// The failure to count if a connection ends for this reason before its first response; nil if
-  /// none is counted.
+  /// the reason implies no failure. `PeerInfo.failure` takes precedence.
   var outcome: Outcome? {
     switch self {
     case .proxyHeader: .missingProxyHeader

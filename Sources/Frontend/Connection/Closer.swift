@@ -67,7 +67,7 @@ struct Closer {
   /// Bounds what the kernel keeps for the socket after it is closed.
   func prepareClose(_ reason: CloseReason, isBodyFinished: Bool) {
     transport.discardUnsent()
-    // The response was corked to wait for the rest of the body, which will no longer be read.
+    // The response may be corked to wait for the rest of the body, which will no longer be read.
     if !isBodyFinished { transport.uncork() }
     if transport.isOrphanLimited || transport.isKernelQueueEmpty { return }
     let isLate = reason == .writeTimeout || reason == .overflow

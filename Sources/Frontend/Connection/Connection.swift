@@ -21,7 +21,8 @@ import Sys
 /// Any step can leave bytes to send. While some remain, the connection reads nothing, and the
 /// phase's deadline keeps running.
 final class Connection {
-  /// A deadline is extended by this much, once, if the worker was too late to handle all input.
+  /// A phase that times out gets this much more time, once, if the worker has not handled all input
+  /// yet, or the client is still reading a response.
   private static let extraTime: Duration = .seconds(1)
 
   let slot: Int

@@ -62,8 +62,8 @@ final class DrainController {
   /// Whether health checks fail. All workers see a change at the same moment.
   var isDraining: Bool { state.lifecycle.isDraining }
 
-  /// Whether a quick restart is being prepared or is under way. Load balancers keep sending new
-  /// clients here meanwhile.
+  /// Whether a quick restart is being prepared or is under way. Health checks normally pass
+  /// meanwhile, so load balancers keep sending new clients here.
   var isRestarting: Bool { state.lifecycle.isRestarting }
 
   /// Responses may close their connections. In a restart they do so while health checks pass.
@@ -86,7 +86,8 @@ final class DrainController {
   func beginStop(idle: [UInt64], all: [UInt64], now: MonotonicTime, deadline: MonotonicTime) {
     isStopping = true
     let remaining = max(.zero, deadline - now)
-    // The schedule may take half of the remaining time, so `lead` gets at most a quarter.
+    // The schedule may take half of the remaining time, and closing needs time too. So `lead` gets
+    // at most a quarter.
     lead = min(lead, remaining / 4)
     holdsEnd = now + max(remaining / 2, remaining - .nanoseconds(timeouts.body.nanoseconds))
     let spread = min(.nanoseconds(timeouts.closeSpread.nanoseconds), remaining / 2)
@@ -114,9 +115,9 @@ final class DrainController {
     schedule[token] ?? max(scheduleEnd, state.schedulesEnd + min(lead, Self.lastResponseTime))
   }
 
-  /// When a quick restart closes a handshake that has waited for its client since `since`. No
-  /// request is lost, because the client has sent none. The handshake stays while any worker still
-  /// accepts, because it delays nobody until then.
+  /// When a quick restart closes a handshake that has waited for its client since `since`. That
+  /// client has sent no request yet. The handshake stays while any worker still accepts, because it
+  /// delays nobody until then.
   func handshakeEnd(waitingSince since: MonotonicTime) -> MonotonicTime {
     max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }

@@ -135,8 +135,9 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Ends this hold if half-closed connections have more than a quarter of the holds. A half-closed
-  /// client can still read a response, but most such clients have disconnected.
+  /// Ends this hold if the worker's half-closed holds exceed a quarter of its share of
+  /// `--hold-max`. A half-closed client can still read a response, but most such clients have
+  /// disconnected.
   private func limitHalfClosedHolds(_ token: UInt64) {
     let capacity = context.capacity
     guard connections.count(.heldHalfClosed) > capacity.share(of: capacity.holds.limit / 4) else {

@@ -4,7 +4,7 @@ import Sys
 struct EvictionPolicy {
   /// Queued handshakes are evicted only after congestion has lasted this long. Shorter congestion
   /// may be a burst that can be served in full. Go clients give up on a handshake after ten
-  /// seconds.
+  /// seconds, so older handshakes are lost anyway.
   static let congestionMax: Duration = .seconds(10)
 
   enum Decision {
