@@ -17,12 +17,12 @@ package struct ConnectionBudget: Equatable, Sendable {
   package let source: String
   /// The most memory that one connection can take.
   package let bytesEach: Int
-  /// How many such connections fit into memory; nil if its size is unknown.
+  /// How many such connections fit into memory; nil if the memory limit is unknown.
   package let byMemory: Int?
   private let memoryBytes: UInt64?
 
   /// Uses `requested`, or else the lower of the limits that descriptors and memory set. An eighth
-  /// of the memory, and at least 64 MiB, is not for connections.
+  /// of the memory, and at least 64 MiB, is reserved for the rest of the program.
   ///
   /// - Parameters:
   ///   - descriptors: how many the process has left for connections; at least 1.
@@ -58,6 +58,6 @@ package struct ConnectionBudget: Equatable, Sendable {
     return arenas < workers ? arenas : nil
   }
 
-  /// The connections would not fit into memory if each took the most it can.
+  /// Whether `connections` would exceed the memory limit if each took `bytesEach`.
   package var exceedsMemory: Bool { byMemory.map { connections > $0 } ?? false }
 }

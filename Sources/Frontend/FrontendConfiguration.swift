@@ -36,7 +36,7 @@ package struct FrontendConfiguration: Sendable {
     part.limits.capacity.connections = limits.capacity.reservedConnections
     // No limit per client, because operators and load balancers may share an address with clients.
     part.limits.capacity.connectionsPerClient = 0
-    // Evict without a grace period, or a few idle connections could fill the few slots and block
+    // Evict without a grace period. Otherwise a few idle connections could fill all slots and block
     // health checks.
     part.limits.timeouts.evictionGrace = .zero
     // Fill at most half of the slots per iteration, so that a new connection gets one iteration

@@ -30,7 +30,8 @@ package struct FrontendLimits: Sendable {
     package var head = Timeout(seconds: 10)
     /// The time from the response to the last byte of the request's body.
     package var body = Timeout(seconds: 5)
-    /// Longer than the idle timeout of an AWS ELB (60 s), and shorter than an NLB's (350 s).
+    /// How long an idle connection stays open. The default is longer than the idle timeout of an
+    /// AWS ELB (60 s), and shorter than an NLB's (350 s).
     package var keepAlive = Timeout(seconds: 75)
     /// The time for the kernel to take the whole response.
     package var write = Timeout(seconds: 10)
@@ -46,8 +47,8 @@ package struct FrontendLimits: Sendable {
     package var closeSpread = Timeout(seconds: 5)
     /// How long a stop waits for the first byte on a new connection.
     package var shutdownFirstByte = Timeout(seconds: 1)
-    /// How long a connection must have been idle or stalled before it can be evicted. A healthy
-    /// client on the other side of the world needs less for each step.
+    /// How long a connection must have been idle or stalled before it can be evicted. Even a
+    /// distant client needs less time than this for each step.
     package var evictionGrace: Duration = .seconds(1)
   }
 
@@ -56,19 +57,20 @@ package struct FrontendLimits: Sendable {
     package var connections = 1024
     /// The admin listener and the health listener may each have this many connections.
     package var reservedConnections = 16
-    /// 0: no limit.
+    /// The most open connections of one client; 0: no limit.
     package var connectionsPerClient = 0
-    /// Unfinished TLS handshakes; 0: no limit.
+    /// The most unfinished TLS handshakes of one client; 0: no limit.
     package var handshakesPerClient = 0
-    /// 0: no limit.
+    /// A connection is closed after this many requests; 0: no limit.
     ///
     /// With 1, no client hangs on a kept-alive connection when a redirector's host dies. That helps
-    /// only behind a load balancer that retries on another host. Behind any other, more calls fail.
-    /// Each call also pays for a handshake.
+    /// only behind a load balancer that retries on another host. Behind any other, more calls fail,
+    /// because every call opens a new connection. Each call also pays for a handshake.
     package var requestsPerConnection = 0
-    /// To hold every client, this must be the requests per second times the longest election.
+    /// The most requests held at once. To hold every client, this must be the request rate times
+    /// the longest election.
     package var heldRequests = 4096
-    /// The kernel caps this at net.core.somaxconn.
+    /// The listen(2) backlog. The kernel caps it at net.core.somaxconn.
     package var backlog = Int32.max
   }
 
@@ -80,9 +82,9 @@ package struct FrontendLimits: Sendable {
     package var accepts = 64
     /// Time for TLS handshakes. The last handshake may overrun it: one takes 5 ms with RSA-4096.
     package var handshakeTime: Duration = .milliseconds(2)
-    /// Connections that are resumed after they have used up a time slice.
+    /// How many connections continue after they have used up an earlier time slice.
     package var resumedConnections = 16
-    /// Held requests that are retried after `ActiveNodeCell` has published a change.
+    /// How many held requests are retried after `ActiveNodeCell` has published a change.
     package var heldRequests = 128
 
     /// A connection's time slice ends after this many bytes, reads or requests.
@@ -105,11 +107,13 @@ package struct FrontendLimits: Sendable {
 }
 
 extension FrontendLimits {
-  /// A TLS session with one partial record, the connection's objects, and the kernel's socket.
+  /// The memory of a TLS session with one partial record, the connection's objects, and the
+  /// kernel's socket.
   private static let sessionBytes = 32 << 10
-  /// A session with the largest ClientHello (48 KiB), which OpenSSL holds twice while it grows.
+  /// The memory of a session with the largest ClientHello (48 KiB), which OpenSSL holds twice while
+  /// it grows.
   private static let handshakeBytes = 96 << 10
-  /// A client's chain (16 KiB) as received and as parsed.
+  /// The memory of a client's certificate chain (16 KiB), both as received and as parsed.
   private static let clientCertificateBytes = 32 << 10
   /// What one read may add to an incomplete request head.
   private static let readBytes = 16 << 10

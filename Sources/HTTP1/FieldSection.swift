@@ -62,8 +62,8 @@ struct FieldSection {
       phase = .lastLineFeed
       return
     }
-    // White space before a name is a folded line. Before the first field it is not allowed either
-    // (RFC 9112 §2.2).
+    // Refuse white space at the start of a line. It marks a folded line, and is also forbidden
+    // before the first field (RFC 9112 §2.2).
     guard !byte.isWhitespace else { throw .lineFolding }
     guard byte.isTokenByte else { throw .unexpected(byte, else: .malformedFieldName) }
     guard fieldsLeft > 0 else { throw .tooManyFields }

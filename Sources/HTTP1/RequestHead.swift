@@ -58,7 +58,7 @@ package struct RequestTarget: Equatable, Sendable {
   /// The offsets of the path, without the query.
   package var path: Range<Int> { range.lowerBound..<pathEnd }
 
-  /// The length in a `Location`, where each non-ASCII byte takes three (RFC 3986 §2.1).
+  /// The target's length in a `Location`, where each non-ASCII byte takes three (RFC 3986 §2.1).
   package var encodedCount: Int { (needsSlash ? 1 : 0) + range.count + 2 * nonASCIICount }
 }
 

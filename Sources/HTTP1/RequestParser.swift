@@ -39,8 +39,8 @@ package struct RequestParser: Sendable {
     }
   }
 
-  /// Reads the request line and then the fields. Neither part reads beyond its limit: if it has
-  /// read up to the limit and is not complete, it is too long.
+  /// Reads the request line and then the fields. Each part is read only up to its size limit, and
+  /// is too long if it is still incomplete there.
   private mutating func readHead(_ bytes: Span<UInt8>) throws(RequestError) -> RequestHead? {
     if !requestLine.isDone {
       let limit = min(limits.requestLineBytesMax, limits.headBytesMax)
@@ -91,7 +91,7 @@ package enum ParseResult: Equatable, Sendable {
 
 /// The limits above which a request is refused. All limits of this module are defined here.
 package struct MessageLimits: Equatable, Sendable {
-  /// Includes the CRLF and an empty line before the request line. Above it: 414.
+  /// The request line with its CRLF, and any empty line before it. Above it: 414.
   package var requestLineBytesMax = 16_384
   /// From the request line to the empty line, including both. Above it: 431.
   package var headBytesMax = 32_768

@@ -1,4 +1,4 @@
-/// A response with a body; every response but a redirect is one.
+/// A response with a body. Every response except a redirect has a body.
 package struct Response: Sendable {
   package let status: Int
   package let contentType: StaticString

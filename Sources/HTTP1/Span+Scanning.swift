@@ -58,15 +58,15 @@ extension UInt64 {
     return fromFirst & ~aboveLast & ~self
   }
 
-  /// Letters, `-` and `.`: most bytes of the names of fields and hosts.
+  /// Tests for letters, `-` and `.`, which are most of the bytes in field names and host names.
   @inline(__always)
   var nameBytes: UInt64 { (self | .eight(0x20)).bytes("a", "z") | bytes("-", ".") }
 
-  /// Visible bytes after `#`, without `?`: most bytes of a request target.
+  /// Tests for visible ASCII above `#`, except `?`. That covers most bytes of a request target.
   @inline(__always)
   fileprivate var targetBytes: UInt64 { bytes("$", ">") | bytes("@", "~") }
 
-  /// All but control bytes.
+  /// Tests for any byte that is not a control byte.
   @inline(__always)
   fileprivate var valueBytes: UInt64 { bytes(" ", "~") | self }
 }

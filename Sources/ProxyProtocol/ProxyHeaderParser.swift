@@ -82,8 +82,9 @@ package enum ProxySignature: Sendable {
 }
 
 package enum ProxyParseResult: Equatable, Sendable {
-  /// The header is valid so far, but not complete. It has at least `needs` bytes in total, so the
-  /// caller can safely wait for that many. `needs` is greater than the number of bytes passed.
+  /// The header is valid so far, but not complete. The whole header will have at least `needs`
+  /// bytes, so the caller can safely wait for that many. `needs` is greater than the number of
+  /// bytes passed.
   case incomplete(needs: Int)
   /// The header consists of the first `consumed` bytes. The parser has not read any byte after
   /// them.

@@ -16,8 +16,8 @@ package protocol ConnectionSink: AnyObject {
 /// can be freed, or accept(2) fails, the loop stops polling the listener until one of its
 /// connections closes or a back-off is over. New connections wait in the kernel's backlog.
 ///
-/// SO_REUSEPORT would give each loop its own backlog. Connections would then wait behind a busy
-/// loop, and a drain would lose some.
+/// SO_REUSEPORT is not used, because it would give each loop its own backlog. Connections would
+/// then wait behind a busy loop, and a drain would lose some.
 package final class Acceptor {
   enum Count: CaseIterable { case limitReached, pause, error }
 
@@ -82,7 +82,8 @@ package final class Acceptor {
     group.slots.serveEvictionRequest(sink.evict)
   }
 
-  /// Accepts a batch from one listener. The poller reports it again if more connections wait.
+  /// Accepts a batch from one listener. The poller reports the listener again if more connections
+  /// wait.
   package func accept(from index: Int, count: Int? = nil, into sink: any ConnectionSink) {
     let socket = group.sockets[index]
     let slots = group.slots
@@ -104,8 +105,8 @@ package final class Acceptor {
         let hasFreedSlot = slots.tryAcquire()
         guard hasFreedSlot else { return }
       }
-      // Read this before accept(2). If another loop measures the backlog after that call, this
-      // connection is not part of the count.
+      // A stop waits for the backlog that `ListenerShutdown` has measured. Check this before
+      // accept(2), because a backlog measured after that call does not include this connection.
       let isInMeasuredBacklog = group.shutdown.hasMeasuredBacklog
       switch socket.accept() {
       case .connection(let accepted, let address):

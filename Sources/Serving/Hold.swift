@@ -25,7 +25,8 @@ package struct Hold {
     return hasPermit
   }
 
-  /// Makes the wait count. Call it unless the target is only briefly suspect.
+  /// Makes the wait count in the metrics and the failover report. Call it unless the target is only
+  /// briefly suspect.
   ///
   /// - Returns: true on the first call. The caller then counts the hold in its metric.
   package mutating func beginCounting() -> Bool {

@@ -41,7 +41,7 @@ package final class Lifecycle: Sendable {
   /// Whether a quick restart is being prepared or under way, so that a new process follows at once.
   package var isRestarting: Bool { isInQuickRestart.load(ordering: .acquiring) }
 
-  /// - Returns: false if `isOn` is false during a shutdown, which cannot be cancelled.
+  /// - Returns: false if asked to end the drain during a shutdown, which cannot be cancelled.
   @discardableResult
   package func setDraining(_ isOn: Bool, now: MonotonicTime) -> Bool {
     let (old, new) = update { state in

@@ -8,16 +8,17 @@ import Telemetry
 /// (`ListenerProblem.isCritical`). Below that rate, and on the admin port, it is a warning. It
 /// never fails the health check.
 struct ListenerFailureDetector {
-  /// Short enough that an outage, and its end, show within ten seconds.
+  /// The period that is examined. It is short enough that an outage, and its end, show within ten
+  /// seconds.
   static let window = Duration.seconds(6)
   static let failuresMin: UInt64 = 5
   /// "Nearly all" is 95 %, so that scanners raise no alarm while real clients are served.
   static let failuresPerSuccess: UInt64 = 19
-  /// Everything is forgotten after this time without a connection.
+  /// All samples are dropped after this time without a connection.
   static let memory = Duration.seconds(60)
 
   private var totals: [Outcome: UInt64] = [:]
-  /// The intervals that had any outcome, the newest last.
+  /// The new outcomes of each `update` that saw any, the newest last.
   private var samples: [(time: MonotonicTime, counts: [Outcome: UInt64])] = []
 
   /// - Parameter new: the counts since the start. Pass them once a second.

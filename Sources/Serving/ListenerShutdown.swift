@@ -22,10 +22,11 @@ package final class ListenerShutdown: Sendable {
 
   var hasMeasuredBacklog: Bool { state.withLock { $0.remaining != nil } }
 
-  /// How many connections of the measured backlog were reset when the listeners closed.
+  /// How many connections were already in the backlog when all loops were ready to stop, but were
+  /// reset because the listeners closed before accepting them.
   package var unaccepted: Int { state.withLock { $0.unaccepted } }
 
-  /// Each loop calls this once.
+  /// Each loop calls this once, when it is ready to stop accepting.
   func loopIsReady(backlog: Int) {
     state.withLock { state in
       state.loopsNotReady -= 1

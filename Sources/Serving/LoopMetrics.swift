@@ -39,7 +39,8 @@ final class LoopLoad: Sendable {
 }
 
 extension MetricFamily {
-  /// The acceptor and the front end each report their own reasons.
+  /// The count of rejected connections for one reason. The acceptor and the front end each report
+  /// their own reasons.
   package static func connectionsRejected(_ count: Double, reason: String) -> MetricFamily {
     MetricFamily(
       "connections_rejected_total", .counter,
@@ -50,8 +51,8 @@ extension MetricFamily {
 
 extension [LoopGroup] {
   /// The metrics of these groups. The rejections with reason `limit`, the `accept_` metrics and
-  /// `listen_drops_total` include the passthrough port. The kernel also counts late resets in
-  /// `listen_drops_total`, so compare it with its usual rate.
+  /// `listen_drops_total` include the passthrough port. The kernel also counts late resets of
+  /// closed connections in `listen_drops_total`, so compare it with its usual rate.
   package var metrics: [MetricFamily] {
     let accepts = flatMap(\.controls).map(\.accepts)
     return [

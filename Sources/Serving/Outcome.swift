@@ -1,9 +1,9 @@
-/// What became of a connection. One that sends nothing, like a TCP health check, has no outcome.
-/// The raw value of a failure is a metric's label.
+/// What became of a connection. A connection that sends nothing, like a TCP health check, has no
+/// outcome. The raw value of a failure is a metric's label.
 package enum Outcome: String, CaseIterable, Sendable {
-  /// It got its first response. On a client port, health checks do not count.
+  /// The connection got its first response. On a client port, health checks do not count.
   case served
-  /// It got a further response.
+  /// The connection got a further response.
   case servedAgain
 
   case unexpectedProxyHeader = "unexpected_proxy_header"
@@ -63,8 +63,8 @@ package struct ListenerProblem: Equatable, Sendable {
   package let cause: Outcome
   let failuresPerSecond: Double
 
-  /// Whether at least one connection fails every five seconds, except on the admin port. A lower
-  /// rate may be one stray client on a quiet port. The alert rules have the same threshold.
+  /// Whether at least one connection fails every five seconds. A lower rate may be one stray client
+  /// on a quiet port. The alert rules have the same threshold. Always false for the admin port.
   package var isCritical: Bool { listener != "admin" && failuresPerSecond >= 0.2 }
 
   /// The problem as a sentence, without a full stop.

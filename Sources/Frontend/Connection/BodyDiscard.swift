@@ -5,7 +5,7 @@ enum BodyDiscard {
   case none
   case length(UInt64)
   /// Content (`--max-body`) and framing (size lines, extensions, trailers) have a limit each.
-  /// Otherwise a client could avoid the limit with chunks of one byte.
+  /// Otherwise a client could send far more than `--max-body`, in chunks of one byte.
   case chunked(ChunkedDecoder, contentLeft: UInt64, framingLeft: UInt64)
 
   enum Result {
@@ -29,8 +29,8 @@ enum BodyDiscard {
     }
   }
 
-  /// Every chunked body may have this many bytes of framing: a few times the limits for a size line
-  /// and a trailer.
+  /// The smallest framing limit of a chunked body. It is a few times the limits for a size line and
+  /// a trailer.
   private static let framingBytesMin: UInt64 = 64 << 10
 
   var isFinished: Bool {

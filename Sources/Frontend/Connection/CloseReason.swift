@@ -1,7 +1,8 @@
 import Serving
 import TLS
 
-/// Why a connection ended. Each has exactly one reason. The raw value is the label in metrics.
+/// Why a connection ended. Each connection has exactly one reason. The raw value is the label in
+/// metrics.
 package enum CloseReason: String, Sendable, CaseIterable {
   /// The client sent no request, as in a load balancer's TCP health check.
   case noData = "no_data"
@@ -11,7 +12,7 @@ package enum CloseReason: String, Sendable, CaseIterable {
   /// connection reached its request limit, or the request's hold expired.
   case responded = "answered"
   case keepAliveTimeout = "keepalive"
-  /// It was idle or stalled, and a new connection needed its slot.
+  /// The connection was idle or stalled, and a new one needed its slot.
   case evicted = "reclaimed"
   /// Closed in an orderly way during a drain, a quick restart or a stop.
   case drained = "shutdown"
@@ -23,7 +24,7 @@ package enum CloseReason: String, Sendable, CaseIterable {
   case handshakeTimeout = "handshake_timeout"
   /// The client disconnected while overload kept its handshake waiting.
   case abandonedHandshake = "abandoned_handshake"
-  /// Its handshake was evicted, or was queued for too long.
+  /// The TLS handshake was evicted from the queue, or was queued for too long.
   case overload
   case handshakeFailed = "handshake_failed"
   /// The client's certificate was accepted in the handshake, but is no longer trusted.

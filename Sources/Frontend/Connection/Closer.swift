@@ -19,7 +19,7 @@ struct Closer {
     transport.hasSentEverything ? immediately(reason) : .linger(reason)
   }
 
-  /// Sends close_notify if the kernel takes it, and does not wait for the client's.
+  /// Closes at once. Sends close_notify if the kernel takes it, and does not wait for a reply.
   func immediately(_ reason: CloseReason) -> Step {
     // An evicted connection with unsent responses is reset. Check before sending close_notify,
     // which may stay in the kernel's queue although the client has read every response.
@@ -90,7 +90,7 @@ struct OrphanLimit {
     self.timeout = timeout
   }
 
-  /// Counts one more socket; false at the limit.
+  /// Counts one more orphan; false if the limit is reached.
   mutating func admit(now: MonotonicTime) -> Bool {
     if ends.count < countMax {
       ends.append(now + timeout)

@@ -37,7 +37,7 @@ final class Connection {
   private(set) var since: MonotonicTime
   /// When the client last did something that brought it nearer to a response.
   private(set) var lastProgress: MonotonicTime
-  /// The time slice ended before the work did.
+  /// Whether the last time slice ended before the connection's work was done.
   private(set) var hasMoreWork = false
   private var hasExtraTime = false
   /// When the socket last took some of the unsent bytes, but not all.
@@ -67,7 +67,7 @@ final class Connection {
 
   // MARK: What the worker reads
 
-  /// The events to wait for; nil once it is closed.
+  /// The events to wait for; nil once the connection is closed.
   var interest: Interest? {
     if phase.isClosed { return nil }
     if phase == .handshakeQueued, opening.hasPeerFinished { return [] }
@@ -100,7 +100,8 @@ final class Connection {
     return isInFlight ? usual : min(usual, since + context.limits.timeouts.shutdownFirstByte)
   }
 
-  /// Whether unread input would advance the connection, which is then not stalled.
+  /// Whether the worker has yet to handle input from this client. If so, the connection does not
+  /// count as stalled.
   var hasPendingInput: Bool {
     switch phase {
     // Input after the last response is discarded, so it is no progress, and it may never end.
@@ -119,7 +120,8 @@ final class Connection {
     case .handshakeQueued, .readingHead(.begun), .holding, .writingResponse, .discardingBody: true
     // The end of a refused request is unknown, so the client may still be sending it.
     case .lingering(.badRequest, _), .lingering(.clientCertificate, _): true
-    // Many clients read the response only after they have sent the whole body.
+    // An unfinished body is in flight too: many clients read the response only after they have sent
+    // the whole body.
     case .lingering: !exchange.isBodyFinished || !transport.hasSentEverything
     }
   }
@@ -175,7 +177,8 @@ final class Connection {
     run(exchange.retryHeld(since: since, mayHold: mayHold))
   }
 
-  /// Handles the deadline. Input that arrived in time is read first: the worker may be late.
+  /// Handles an expired deadline. Pending input is read first, because it may have arrived in time
+  /// while the worker was busy.
   func expire() {
     if !isInRunQueue, transport.unsentBytes > 0 || hasUnreadInput {
       advance()

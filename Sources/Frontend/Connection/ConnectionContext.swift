@@ -59,7 +59,7 @@ final class ConnectionContext {
     counts.countResponse(status: status, method: method)
   }
 
-  /// New clients are waiting, in the handshake queue or in the kernel's backlog.
+  /// Whether new clients are waiting, in the handshake queue or in the kernel's backlog.
   var isOverloaded: Bool { isCongested || capacity.slots.isSaturated }
 }
 

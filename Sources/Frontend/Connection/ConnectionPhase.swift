@@ -38,9 +38,9 @@ enum ConnectionPhase: Equatable {
   enum AfterResponse: Equatable {
     case readHead
     case discardBody(then: CloseReason?)
-    /// The client has nothing more to send.
+    /// Send FIN and close, because the client has nothing more to send.
     case close(CloseReason)
-    /// The client may still be sending.
+    /// Linger, because the client may still be sending.
     case linger(CloseReason)
   }
 }
@@ -71,7 +71,7 @@ struct Step {
 }
 
 extension ConnectionPhase {
-  /// The events to wait for while nothing is unsent.
+  /// The events to wait for while the send buffer is empty.
   var interest: Interest {
     switch self {
     // An incomplete header is only peeked at, so no read reports the end of the stream. The hangup

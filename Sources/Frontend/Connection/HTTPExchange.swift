@@ -28,7 +28,7 @@ struct HTTPExchange {
   private(set) var holdTimeout = Timeout.zero
   /// The client has closed, or at least half-closed, its connection during a hold.
   private(set) var hasAbandonedHold = false
-  /// The hold of the last request that was held.
+  /// The state of the current or most recent hold.
   private var hold = Hold()
 
   init(
@@ -190,8 +190,8 @@ struct HTTPExchange {
   }
 
   private func mayKeepAlive(_ head: RequestHead, hasHoldExpired: Bool) -> Bool {
-    // After a final response to `Expect: 100-continue`, the server cannot tell whether a body or
-    // the next request follows (RFC 9110 §10.1.1).
+    // `Expect: 100-continue` ends the connection, because after a final response the server cannot
+    // tell whether a body or the next request follows (RFC 9110 §10.1.1).
     guard head.keepsAlive, !head.expectsContinue, !isBodyTooLarge(head) else { return false }
     let requestsMax = context.limits.capacity.requestsPerConnection
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
@@ -222,7 +222,8 @@ struct HTTPExchange {
     let isTooLarge = isBodyTooLarge(head)
     var reason: CloseReason = context.drain.closesConnections ? .drained : .responded
     if isTooLarge { reason = .bodyTooLarge }
-    // Many clients read the response only after they have sent the whole body.
+    // Read the rest of the body before closing: many clients read the response only after they have
+    // sent the whole body.
     if !body.isFinished, !isTooLarge, !head.expectsContinue { return .discardBody(then: reason) }
     transport.queueCloseNotify()
     // Skip lingering only if the client asked to close. Any other client may still send a request.
@@ -269,7 +270,7 @@ struct HTTPExchange {
           return .linger(.bodyTooLarge)
         case .malformed(let error):
           context.counts.badRequests.add(error)
-          // The request has had its response, and cannot get another one.
+          // Send no error, because the request has already had its response.
           return .linger(.badRequest)
         }
       }

@@ -16,7 +16,7 @@ struct HandshakeStage {
   /// Whether the connection, and its unfinished handshake, count against the per-client limits.
   private(set) var isConnectionCounted = false
   private(set) var isHandshakeCounted = false
-  /// The time of `accept`, or of the PROXY header.
+  /// When the connection was accepted or, if it has a PROXY header, when that was read.
   private var started: MonotonicTime
   private var queuedSince: MonotonicTime?
 
@@ -31,7 +31,7 @@ struct HandshakeStage {
   }
 
   mutating func start() -> Step {
-    // If a PROXY header is expected, the per-client limit is checked once it has named the client.
+    // If a PROXY header is expected, check the per-client limit later: the header names the client.
     !service.listener.proxyProtocol.isOff || admit() ? .wait : .close(.addressLimit)
   }
 
@@ -107,7 +107,7 @@ struct HandshakeStage {
     return .enter(.handshakeQueued, then: .wait)
   }
 
-  /// Zero unless the handshake is queued.
+  /// How long the handshake has been queued; zero if it is not queued.
   var timeInQueue: Duration { queuedSince.map { context.now - $0 } ?? .zero }
 
   /// Continues the handshake with the bytes that have arrived.
@@ -145,7 +145,7 @@ struct HandshakeStage {
 
   /// Closes a connection whose client has disconnected before its ClientHello was read.
   func abandon() -> Step {
-    // A TCP health check connects and closes without sending a ClientHello.
+    // A client that sent no ClientHello, such as a TCP health check, has abandoned no handshake.
     guard transport.hasUnreadBytes else { return .close(reasonAtEndOfStream) }
     return .close(wasKeptWaiting ? .abandonedHandshake : .endOfStream)
   }
@@ -173,8 +173,8 @@ struct HandshakeStage {
     }
   }
 
-  /// Whether overload may be why the client has disconnected. A scanner disconnects without
-  /// waiting.
+  /// Whether overload may have delayed this handshake until the client gave up. Otherwise the
+  /// client has left without waiting, as scanners do.
   private var wasKeptWaiting: Bool {
     context.isOverloaded || timeInQueue > context.limits.timeouts.handshakeDelayTarget
   }
@@ -182,8 +182,8 @@ struct HandshakeStage {
   private var reasonAtEndOfStream: CloseReason { transport.hasReceived ? .endOfStream : .noData }
 
   private func beginSession() -> Bool {
-    // The context is loaded for each session. A cached context would keep a replaced private key in
-    // memory until the worker's next handshake.
+    // Fetch the current `TLSContext` for each session. A cached one would keep a replaced private
+    // key in memory until the worker's next handshake.
     guard case .tls(let contexts) = service.listener.security else { return false }
     do {
       try transport.beginSession(contexts.load(), now: context.now)

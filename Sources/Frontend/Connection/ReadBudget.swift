@@ -30,7 +30,7 @@ struct ReadBudget {
     readsLeft = Int32(truncatingIfNeeded: limits.sliceReads)
   }
 
-  /// Counts a read that is about to begin; false where it must wait for the next time slice.
+  /// Counts a read that is about to begin; false if the read must wait for the next time slice.
   @inline(__always)
   mutating func tryBeginRead() -> Bool {
     guard readsLeft > 0, bytesLeft > 0 else { return false }

@@ -44,7 +44,8 @@ final class Transport {
   @inline(__always)
   func becomeReadable() { isReadable = true }
 
-  /// Checks the socket again. Called before a connection is closed because it has nothing to read.
+  /// Whether there may be input, even if no event has reported it yet. Call it before closing a
+  /// connection for lack of input.
   func checkReadable() -> Bool {
     if !isReadable { isReadable = socket.isReadable }
     return isReadable
@@ -197,7 +198,7 @@ final class Transport {
     if case .done = session?.write(bytes) { true } else { false }
   }
 
-  /// Sends the bytes in the send buffer. With `withEnd`, `shutdownWriting` follows at once.
+  /// Sends the bytes in the send buffer. Pass `withEnd` if `shutdownWriting` follows at once.
   @inline(__always)
   func send(withEnd: Bool = false) -> SendResult {
     while !unsent.isEmpty {
@@ -228,14 +229,15 @@ final class Transport {
     dropSession()
   }
 
-  /// Frees the session. Reads from the bare socket continue with what remains of the slice's budget.
+  /// Frees the session. Later reads use the bare socket, with the rest of the time slice's budget.
   private func dropSession() {
     if let bio { budget.limit(to: bio.bytesLeft) }
     session = nil
     bio = nil
   }
 
-  /// Makes the kernel hold sent bytes until `uncork`, or for a fifth of a second on most paths.
+  /// Makes the kernel delay sent bytes until `uncork`. On most networks the delay ends by itself
+  /// after about 200 ms.
   func cork() { socket.cork() }
   func uncork() { socket.uncork() }
 

@@ -40,7 +40,7 @@ final class ConnectionTable {
     return connection
   }
 
-  /// - Returns: false if it was removed before.
+  /// - Returns: false if the connection was already removed.
   func remove(_ connection: Connection) -> Bool {
     let slot = connection.slot
     guard slots[slot].connection === connection else { return false }

@@ -17,7 +17,7 @@ import Sys
 /// process has started, so at most one check fails. A client that stalls in its request can keep
 /// new clients waiting in the socket unit for ten seconds.
 final class DrainController {
-  /// How far closes may run ahead of the pace, so that the first few need not wait.
+  /// How far closes may run ahead of `pace`, so that the first few connections close at once.
   private static let burst: Duration = .milliseconds(100)
   /// Replaces `burst` in a quick restart. It is larger, because a connection that no response
   /// closes is soon closed while idle, which can lose a request.
@@ -38,14 +38,15 @@ final class DrainController {
   private let hasTLS: Bool
   /// The moving average of a full handshake's duration; nil until one is measured.
   private var handshakeCost: Duration?
-  /// When the next close is due, during a drain or a restart. Each close moves it on by `pace`.
+  /// During a drain or a quick restart, each close advances this time by `pace`. Paced closes are
+  /// suspended while this time is more than `burst` (or `restartBurst`) in the future.
   private var pacedUntil = MonotonicTime.zero
   /// During a stop: when each connection that was open at its start is closed, by token.
   private var schedule: [UInt64: MonotonicTime] = [:]
   /// A response may close its connection this long before the scheduled time. That is safer than
   /// closing an idle connection, which can race with a new request (RFC 9112 §9.5).
   private var lead = Duration.seconds(1)
-  /// The end of the schedule. The worker accepts connections until then.
+  /// When the last connections in `schedule` are closed. The worker accepts connections until then.
   private(set) var scheduleEnd = MonotonicTime.zero
   /// During a stop, holds end at this time, which leaves clients time to finish sending a body.
   private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
@@ -66,14 +67,16 @@ final class DrainController {
   /// meanwhile, so load balancers keep sending new clients here.
   var isRestarting: Bool { state.lifecycle.isRestarting }
 
-  /// Responses may close their connections. In a restart they do so while health checks pass.
+  /// Whether responses may close their connections. In a quick restart they do so even though
+  /// health checks pass.
   var closesConnections: Bool { isStopping || isDraining || isRestarting }
 
   func noteFullHandshake(cost: Duration) {
     handshakeCost = handshakeCost.map { $0 + (cost - $0) / 8 } ?? cost
   }
 
-  /// The time between two closes.
+  /// The time between two closes: twice the cost of a reconnect, so that reconnects take half of
+  /// the worker's time. Zero without TLS.
   private var pace: Duration {
     hasTLS || handshakeCost != nil
       ? ((handshakeCost ?? Self.worstHandshakeCost) + Self.connectionCost) * 2 : .zero
@@ -95,8 +98,8 @@ final class DrainController {
     scheduleEnd = now + length
     for token in all { schedule[token] = scheduleEnd }
     for (index, token) in idle.enumerated() { schedule[token] = now + length / idle.count * index }
-    // Connections that arrive during the stop stay open until `schedulesEnd`. A short schedule
-    // leaves that time unchanged, so that new connections do not prolong the stop.
+    // Connections accepted during the stop stay open until `state.schedulesEnd`. Do not extend that
+    // time for a short schedule, so that they do not prolong a short stop.
     if length > Self.burst { state.extendSchedules(to: scheduleEnd) }
   }
 
@@ -110,7 +113,7 @@ final class DrainController {
   }
 
   /// When a stop closes this connection. A connection accepted during the stop stays open until no
-  /// worker accepts any more, or its client would reconnect here and cost another handshake.
+  /// worker accepts any more. Otherwise its client would reconnect here and cost another handshake.
   func closeTime(of token: UInt64) -> MonotonicTime {
     schedule[token] ?? max(scheduleEnd, state.schedulesEnd + min(lead, Self.lastResponseTime))
   }
@@ -122,7 +125,8 @@ final class DrainController {
     max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }
 
-  /// While `closesConnections`: whether the response that is being written closes its connection.
+  /// Whether the response that is being written closes its connection. Call it only while
+  /// `closesConnections` is true.
   ///
   /// - Parameter isCongested: handshakes are queueing, so a reconnect would only add to them.
   func closesAfterResponse(_ token: UInt64, isCongested: Bool, now: MonotonicTime) -> Bool {

@@ -67,14 +67,14 @@ final class Worker: ConnectionSink {
   var now: MonotonicTime { context.now }
   var isFinished: Bool { acceptor.isStopped && connections.count == 0 }
 
-  /// There is work that no event will report.
+  /// Whether there is work that no event will report.
   var hasWork: Bool { !runQueue.isEmpty || !retries.isEmpty || handshakes.count > 0 }
 
   /// One loop iteration. Established connections come first, and TLS handshakes last.
   func iterate(waiting milliseconds: Int32) throws(SystemError) {
     let count = try poller.wait(milliseconds: milliseconds)
     context.beginIteration(at: time.now())
-    // Dequeued before the events, so that no connection gets two time slices.
+    // Dequeue before handling events, so that no connection gets two time slices.
     let resumed = dequeueRunnable()
     for index in 0..<count { dispatch(poller.event(index)) }
     for token in resumed {
@@ -117,7 +117,7 @@ final class Worker: ConnectionSink {
   }
 
   /// Takes the connections to resume in this iteration. Closed connections do not count against the
-  /// budget, or they could join the queue faster than they leave it.
+  /// budget. Otherwise they could join the queue faster than they leave it.
   private func dequeueRunnable() -> [UInt64] {
     var taken = [UInt64]()
     var passed = 0
@@ -135,8 +135,8 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Ends this hold if the worker's half-closed holds exceed a quarter of its share of
-  /// `--hold-max`. A half-closed client can still read a response, but most such clients have
+  /// Ends this hold if the worker's half-closed holds exceed a quarter of its share of the hold
+  /// limit. A half-closed client can still read a response, but most such clients have
   /// disconnected.
   private func limitHalfClosedHolds(_ token: UInt64) {
     let capacity = context.capacity
@@ -264,7 +264,8 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// The socket closes with the last reference to the connection, which also ends its polling.
+  /// Forgets a closed connection. Dropping its last reference closes the socket, which also removes
+  /// the socket from epoll.
   private func remove(_ connection: Connection) {
     guard connections.remove(connection) else { return }
     deadlines.clear(connection.slot)

@@ -9,7 +9,7 @@ extension Counters where Label: CaseIterable {
 }
 
 extension [FrontendCounts] {
-  /// The sums for the status page.
+  /// Adds these workers' counts to `traffic`, for the status page.
   func add(to traffic: inout Traffic) {
     for counts in self {
       traffic.connections += Int(counts.gauges[.connections])
@@ -114,7 +114,7 @@ extension [FrontendCounts] {
     ]
   }
 
-  /// The samples above zero, and those that alerts look at.
+  /// The response counts that are above zero. Those that alerts watch are included even at zero.
   private var responseSamples: [MetricSample] {
     let statuses = (first?.responses.keys.sorted() ?? []).map { status in
       ("\(status)", compactMap { $0.responses[status] })

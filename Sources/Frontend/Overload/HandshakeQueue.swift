@@ -27,7 +27,7 @@ struct HandshakeQueue {
   private let delayTarget: Duration
   private var lanes = SlotLists(lists: Lane.allCases.count)
   private var position = 0
-  /// Since when the order is LIFO; nil while it is FIFO.
+  /// When the queue became congested and switched to LIFO; nil while it is FIFO.
   private(set) var congestedSince: MonotonicTime?
 
   init(delayTarget: Duration) {
@@ -73,7 +73,8 @@ struct HandshakeQueue {
     return slot
   }
 
-  /// The ClientHello that is least likely to be served: the oldest, of a heavy client if possible.
+  /// The ClientHello that is least likely to be served: the oldest from a heavy client, or else the
+  /// oldest from a light client.
   var leastPromising: Int? { oldest(.heavy) ?? oldest(.light) }
 
   private func next(in lane: Lane) -> Int? {
