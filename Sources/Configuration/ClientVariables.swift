@@ -1,15 +1,16 @@
 import Discovery
 
-/// A setting that a variable of the Consul and Vault CLIs can give, with all of its spellings.
+/// A setting that an environment variable of the Consul or Vault CLI can give. Its *spellings* are
+/// its flag and its variables.
 package struct ClientSetting: Sendable {
   fileprivate enum Use { case consul, probes, probesOrTLS }
 
-  /// It outranks the variables.
+  /// The flag that overrides the variables; nil if there is none.
   package var flag: OptionKey?
   /// The first one that is set wins.
   package let variables: [String]
   fileprivate let use: Use
-  /// The variable of another setting that makes this one needless.
+  /// Another setting's variable. While that variable is set, this setting is ignored.
   fileprivate var unless: String?
 
   package static let all: [ClientSetting] = {
@@ -21,14 +22,15 @@ package struct ClientSetting: Sendable {
       ClientSetting(variables: ["BAO_" + $0, "VAULT_" + $0], use: .probes)
     }
     return consul + vault + [
-      // No spelling of the token's file: an admin's own token, left in a shell, must not replace it.
+      // The token is a setting of its own, and not a spelling of the token file. An admin's own
+      // token, left in a shell, must not replace the file.
       ClientSetting(
         variables: ["CONSUL_HTTP_TOKEN"], use: .consul, unless: "CONSUL_HTTP_TOKEN_FILE"),
       ClientSetting(variables: AuthoritySource.consulVariables, use: .consul),
       ClientSetting(flag: .consulHostPort, variables: ["CONSUL_HTTP_ADDR"], use: .consul),
       ClientSetting(flag: .namespace, variables: ["CONSUL_NAMESPACE"], use: .consul),
       ClientSetting(flag: .partition, variables: ["CONSUL_PARTITION"], use: .consul),
-      // These CAs also decide whether a new certificate is reloaded.
+      // Used even without probes: these CAs also help to verify a reloaded certificate.
       ClientSetting(
         flag: .vaultCacert, variables: AuthoritySource.vaultVariables, use: .probesOrTLS),
     ]
@@ -39,22 +41,22 @@ package struct ClientSetting: Sendable {
 extension DaemonConfiguration {
   package static let secretVariables = ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"]
 
-  /// All that some configuration reads.
+  /// Every such variable that the daemon can read.
   package static let clientVariableNames = ClientSetting.all.flatMap(\.variables)
 
-  /// Those that are in effect.
+  /// The variables that are in effect.
   package var clientVariables: [(name: String, value: String)] {
     clientVariables(among: settings.environment)
   }
 
-  /// Those that would be in effect with the same flags, and these variables.
+  /// Which of `variables` would be in effect with this configuration's flags.
   package func clientVariables(among variables: [String: String]) -> [(name: String, value: String)]
   {
     let environment = Environment(variables)
     let names = ClientSetting.all.filter(uses).compactMap { setting -> String? in
       if let flag = setting.flag, settings[flag] != nil { return nil }
       if let other = setting.unless, environment[other] != nil { return nil }
-      // As for `bao`, even an empty BAO_SKIP_VERIFY hides Vault's variable.
+      // As in the `bao` CLI, even an empty BAO_SKIP_VERIFY hides VAULT_SKIP_VERIFY.
       return setting.variables.first {
         $0 == "BAO_SKIP_VERIFY" ? environment.has($0) : environment[$0] != nil
       }

@@ -5,7 +5,7 @@ package import TLS
 /// Why the daemon does not start, or another command fails: one line for the operator, and an
 /// exit code.
 package struct CommandError: Error, Equatable, CustomStringConvertible {
-  /// What can be said about an error without quoting a value.
+  /// The kind of an error, which `JoinedArgument` can describe without quoting a value.
   enum Cause: Equatable {
     case unreadableFile(errno: Int32)
     case rejectedByOpenSSL
@@ -17,7 +17,7 @@ package struct CommandError: Error, Equatable, CustomStringConvertible {
   package var message: String
   /// The options that the error is about, by their long names.
   let flags: [String]
-  /// Which value of a list it is about. For finding the origin only: it may be a secret.
+  /// The list item that the error is about. It may be a secret, so it serves only to find `origin`.
   let value: String?
   var origin: Origin?
   /// Nil for most errors.
@@ -112,7 +112,7 @@ extension CommandError {
     if case .conflict = error { isConflict = true }
   }
 
-  /// Runs `body`, and converts its error. `value` is the item of a list that it reads.
+  /// Runs `body`, and converts its error. `value` is the list item that `body` reads, if any.
   static func catching<Result>(
     value: String? = nil, _ body: () throws(DiscoveryError) -> Result
   ) throws(CommandError) -> Result {
@@ -142,7 +142,8 @@ package enum ExitCode: Int32, Sendable {
   case requestsDropped = 1
   /// An option is unknown, has an invalid value, or conflicts with another one.
   case usage = 64
-  /// `--check-replacement` found no fault but that a name of the live certificate is missing.
+  /// A new certificate lacks a name that a current certificate has. `--check-replacement` gives
+  /// this code only if it finds no other fault.
   case lostName = 65
   /// A file that an option names cannot be read.
   case noInput = 66
@@ -151,7 +152,8 @@ package enum ExitCode: Int32, Sendable {
   case unavailable = 69
   /// A system call failed: binding an address, starting a thread, or writing the output.
   case osError = 71
-  /// Set-up has installed the service, but must be run again: there is no target, or no pin.
+  /// The command must be run again: the setup command has installed the service without a target or
+  /// a pin, or a certificate's files changed during the run.
   case temporaryFailure = 75
   /// A command that changes the host does not run as root.
   case noPermission = 77

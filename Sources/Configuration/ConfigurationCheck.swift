@@ -43,7 +43,7 @@ package struct ConfigurationCheck {
       configuration = try DaemonConfiguration(options, settings: settings)
     } catch {
       add(error)
-      // The first error may hide one in discovery.
+      // Only the first error is thrown, so check the discovery options separately for another.
       let environment = Environment(settings.environment)
       do { _ = try DiscoveryConfiguration(options, environment: environment) } catch { add(error) }
     }

@@ -18,7 +18,7 @@ extension ConnectionBudget {
   ///   - listeners: the number of listening sockets.
   ///   - reservedListeners: how many of them are the admin and health listeners.
   ///   - discovery: the maximum number of descriptors that discovery uses.
-  ///   - relays: there is a passthrough port, which has as many threads again.
+  ///   - relays: whether there is a passthrough port, which adds one thread per worker.
   /// - Throws: a usage error, or an error if there are too few descriptors for even one connection.
   init(
     _ options: Options, limits: FrontendLimits, workers: Int, listeners: Int,

@@ -10,7 +10,7 @@ package import Telemetry
 /// The validated configuration. Loading the TLS files and binding the listeners can still fail.
 package struct DaemonConfiguration {
   package let settings: Settings
-  /// The public ones first.
+  /// The listeners' endpoints, with the public ones first.
   package let endpoints: [Endpoint]
   /// Nil if the public listeners serve plain HTTP.
   package let tls: TLSConfiguration?
@@ -24,7 +24,8 @@ package struct DaemonConfiguration {
   package let discovery: DiscoveryConfiguration
   /// How long the health check passes without an active node.
   package let healthGrace: Duration
-  /// How long it passes while nothing can confirm the node; zero: as long as a node is in use.
+  /// How long the health check passes while nothing confirms the target; zero: as long as there is
+  /// a target.
   package let healthStale: Duration
   package let hold: HoldPolicy
   /// Consul's address as configured, which the health check shows; nil if Consul is not used.
@@ -109,30 +110,31 @@ package struct DaemonConfiguration {
 
   package var environment: [String: String] { settings.environment }
 
-  /// Whether clients wait in the kernel while no process runs.
+  /// Whether systemd owns all client sockets, so that clients wait in the kernel during a restart.
   package var hasActivatedClientPorts: Bool {
     endpoints.allSatisfy { endpoint in
       if case .activated = endpoint.source { true } else { endpoint.name != .public }
     }
   }
 
-  /// The digest of all the operator's settings, which is part of the restart permit's stored format.
+  /// The digest of all the operator's settings. It is part of the restart permit's stored format.
   package var settingsDigest: String {
     let variables = clientVariables.map { "\($0.name)=\($0.value)" }
     let bytes = Array((settings.arguments + variables).joined(separator: "\0").utf8)
     return sha256Text(bytes.span)
   }
 
-  /// Set-up sets this variable if only systemd knows the client port. The name lacks the prefix
-  /// `VAULT_REDIRECTOR_`, which is for options: an unknown variable with it is refused.
+  /// The setup command sets this variable if only systemd knows the client port. A daemon that gets
+  /// no client socket then exits with 71, instead of listening on port 8080.
   ///
-  /// With the variable, a daemon that gets no client socket exits with 71, instead of listening on
-  /// port 8080.
+  /// The name lacks the prefix `VAULT_REDIRECTOR_`, because a variable with that prefix is refused
+  /// unless it names an option.
   package static let socketOnlyVariable = "REDIRECTOR_SOCKET_ONLY"
 
   /// Only the daemon calls this check, because no other command gets the sockets.
   ///
-  /// - Throws: that the daemon would listen on `--port`, where no client connects.
+  /// - Throws: if `socketOnlyVariable` is set and systemd has passed no client socket. The daemon
+  ///   would otherwise listen on `--port`, where no client connects.
   package func requireClientSocket() throws(CommandError) {
     guard environment[Self.socketOnlyVariable] == "1", !hasActivatedClientPorts else { return }
     throw CommandError(

@@ -8,7 +8,8 @@ extension DiscoveryConfiguration {
     let probes = options.probes
     if let (option, urls) = probes.direct {
       if options.consul.consulHostPort != nil {
-        // systemd sets this variable. The operator may never have seen the unit's command line.
+        // `INVOCATION_ID` means that systemd runs this process. The remedy then names the unit,
+        // whose command line the operator may never have seen.
         let remedy =
           environment["INVOCATION_ID"] == nil
           ? "remove one of them"
@@ -23,7 +24,8 @@ extension DiscoveryConfiguration {
       }
       let urls = try probes.nodeURLs(
         urls, option: option, redirect: options.redirect, environment: environment)
-      // The leader's scheme is not known before the start, so the downgrade check comes later.
+      // With seeds, the leader's scheme is not known yet, so discovery checks for a downgrade
+      // later.
       let isTLS = !options.tls.certPath.isEmpty && !options.redirect.allowDowngrade
       let requiresHTTPS = urls.template == nil && (options.redirect.https || isTLS)
       source = probes.vaultSeed.isEmpty ? .nodes(urls) : .seeds(urls, requiresHTTPS: requiresHTTPS)
@@ -52,8 +54,9 @@ extension DiscoveryConfiguration {
 }
 
 extension Settings {
-  /// Identifies the options that decide which nodes are found, and by which URLs. A saved state from
-  /// other ones would lead to another cluster. This is part of a stored format: FNV-1a, of 64 bits.
+  /// A digest of the options that decide which nodes are found, and by which URLs. A state file
+  /// that was saved with other options could lead to another cluster. The digest, a 64-bit FNV-1a,
+  /// is part of that stored format.
   func discoveryDigest(_ options: Options, _ environment: Environment) -> String {
     let flags: [OptionKey] = [
       .consulHostPort, .vaultAddr, .vaultSeed, .service, .datacenter,

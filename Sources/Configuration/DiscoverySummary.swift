@@ -3,7 +3,7 @@ import Redirect
 import Sys
 
 extension DiscoveryConfiguration {
-  /// The settings in effect, for `--check-config`. It shows where a token comes from, not the token.
+  /// The settings in effect, for `--check-config`. It shows a token's origin, but not the token.
   func summary(_ options: Options) -> [String] {
     var lines: [String]
     var target = options.redirect.targetTemplate

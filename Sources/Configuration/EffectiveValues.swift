@@ -2,12 +2,12 @@ import Discovery
 import TLS
 
 extension Settings {
-  /// What the daemon runs with, whether it was given or is the default. Only for a comparison: `60`
-  /// and `1m` have the same text here.
+  /// An option's values as the daemon uses them, whether given or default. The texts are
+  /// normalised, and meant only for comparisons: `60` and `1m` give the same text.
   package func effectiveValues(of key: OptionKey) -> [String] {
     guard let options = try? Options(assigning: all) else { return values(of: key) }
     return switch key {
-    // These are no declared flags, and have no default.
+    // These two are not declared as flags in `Options`, and have no default.
     case .consulHostPort, .help: values(of: key)
     // These defaults depend on other flags.
     case .target, .ip: ["\(options.redirect.chosenTarget)", options.redirect.targetTemplate ?? ""]
@@ -19,7 +19,8 @@ extension Settings {
 }
 
 extension DaemonConfiguration {
-  /// Whether this configuration, which lacks the variable, already does what this value asks for.
+  /// Whether setting `variable` to `value` would change nothing. This configuration must lack the
+  /// variable.
   package func isDefault(_ value: String, of variable: String) -> Bool {
     guard let isOn = try? Environment([variable: value]).flag(variable) else { return false }
     switch variable {

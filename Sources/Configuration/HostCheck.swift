@@ -7,7 +7,8 @@ import TLS
 package struct HostCheck {
   package private(set) var errors: [CommandError] = []
   package private(set) var warnings: [String] = []
-  /// Those on which this user may not listen. Each has a warning, since the service may be another.
+  /// The endpoints on which this user may not listen. They cause warnings and not errors, since the
+  /// service may run as another user.
   package private(set) var refusedEndpoints: [(name: Endpoint.Name, error: CommandError)] = []
 
   package init(_ configuration: DaemonConfiguration) {
@@ -16,7 +17,7 @@ package struct HostCheck {
     {
       warnings.append("--ticket-key-state: \(warning)")
     }
-    // systemd provides the default file's directory.
+    // Check only an explicit `--state-file`: systemd provides the default file's directory.
     if configuration.settings[.stateFile] != nil, let path = configuration.stateFile,
       let problem = Self.stateFileProblem(path)
     {

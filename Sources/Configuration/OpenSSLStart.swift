@@ -1,6 +1,7 @@
 import TLS
 
-/// Call it before anything uses OpenSSL. Otherwise libcurl would initialise it, with an exit handler.
+/// Starts OpenSSL without its exit handler; see `startOpenSSL`. Call this before anything uses
+/// OpenSSL, or libcurl would start it with that handler.
 package func requireOpenSSL() throws(CommandError) {
   guard isOpenSSLStarted else {
     throw CommandError(

@@ -1,4 +1,4 @@
-/// What the passthrough port lacks with settings that an operator may well have chosen on purpose.
+/// A feature that the passthrough port lacks, because of settings that may well be intentional.
 package enum PassthroughTradeOff: CustomStringConvertible {
   case noProxyHeader, noClientCA
 

@@ -39,7 +39,8 @@ struct Requirement {
     let isPlain = { (url: String) in url.lowercased().hasPrefix("http:") }
     let targets = options.redirect.targetTemplate.map { [$0] } ?? nodes
     var probeFlags: [OptionKey] = [.probeInterval, .probeTimeout]
-    // Without probes, `--diagnose` still connects to the target, and the roots can excuse a chain.
+    // `--vault-cacert` has uses even without probes: `--diagnose` connects to the target, and the
+    // file's roots help to verify the chain of `--cert-path`.
     if !options.commands.diagnose, options.tls.certPath.isEmpty {
       probeFlags.insert(.vaultCacert, at: 0)
     }
@@ -129,7 +130,8 @@ struct Requirement {
     ]
   }
 
-  /// An address restricts who can connect, so ignoring one is an error. A port does not.
+  /// An activated socket overrides its listener's flags. An ignored address is an error, because it
+  /// was meant to restrict who can connect. An ignored port is only a warning.
   private static func ofActivatedSocket(_ socket: ActivatedSocket) -> Requirement? {
     let addressFlags: [String: OptionKey] = [
       "https": .bind, "http": .bind, "admin": .admin, "health": .healthListen,

@@ -1,10 +1,10 @@
 import Discovery
 package import TLS
 
-/// What a service asks of a pair. A renewal needs that even if the settings are invalid, or name files
-/// that it cannot read, so this does not go through `DaemonConfiguration`.
+/// What the service's settings require of a pair. A renewal must be checked even if the settings
+/// are invalid or name unreadable files, so this does not use `DaemonConfiguration`.
 extension Settings {
-  /// For the pair whose chain is at `path`. Invalid settings count as absent.
+  /// The requirements for the pair whose chain is at `path`. Invalid settings count as absent.
   ///
   /// - Parameter resolve: gives a path without links, or nil for a missing file.
   package func requirements(ofPairAt path: String, resolve: (String) -> String?) -> PairRequirements

@@ -37,7 +37,7 @@ final class Components {
   let redirects: WorkerPool
   let passthrough: PassthroughServer?
   let loopEnded: Wakeup
-  /// Nil without a TLS listener, or a file for Consul or the nodes.
+  /// Nil if there is neither a TLS listener nor a file for Consul or the nodes.
   let credentials: TLSReloader?
   let tlsStatus: Published<TLSStatus>
   /// Nil without `NOTIFY_SOCKET`.
@@ -59,15 +59,16 @@ final class Components {
     pauses = PauseControl(cell: cell, hold: configuration.hold, log: log, metrics: metrics)
     credentials = try TLSReloader(configuration, log: log, logWriter: logWriter, metrics: metrics)
     tlsStatus = credentials?.status ?? Published(TLSStatus())
-    // Consul's token has a source too, whose refusal the metrics must show.
+    // Export the TLS status even without a reloader: a sync may reject the source file of Consul's
+    // token, and the metrics must show that.
     if credentials == nil { metrics.register { [tlsStatus] in tlsStatus.load().families } }
     var discoverySettings = configuration.discovery
     if let path = configuration.stateFile {
       discoverySettings.saved = SavedState.read(path, or: discoverySettings.saved, log: log)
     }
 
-    // Until here, SIGTERM ends the process at once, because reading a file may take long. No thread
-    // has started yet: each one inherits the blocked signals.
+    // Block the signals only now, so that SIGTERM ends the process at once if reading a file takes
+    // long. No thread has started yet, so every thread inherits the blocked signals.
     do {
       signals = try SignalReader(Supervisor.handledSignals)
     } catch {

@@ -3,7 +3,7 @@ import Sys
 import Telemetry
 
 /// Logs one line for each failover, within two seconds of its end. It is rate-limited, because
-/// nodes can flap. Without probes, the gap leaves out the time until Consul reports the loss.
+/// nodes can flap. Without probes, `gap_ms` omits the time that Consul takes to report the failure.
 struct FailoverLog {
   private let log: Log
   private var limiter = LogLimiter(burst: 20, interval: .seconds(10))

@@ -1,11 +1,12 @@
 import Sys
 
-/// Decides when to return memory that malloc would keep to the system: after a quarter of the
-/// connections have closed, and whenever the process has grown by a quarter. Each worker's arena
-/// keeps its own peak, and each worker may have had every connection slot.
+/// Decides when to make malloc return free memory to the system: after a quarter of the connections
+/// have closed, and whenever the process has grown by a quarter. Otherwise each worker's arena
+/// stays at its peak size, and each worker may at some time have held all connections.
 struct MemoryTrim {
-  /// Below these, there is too little to return. The handshakes of `connectionsMin` must take less
-  /// than `growthMin`, or a burst that was sampled half-way would satisfy neither rule.
+  /// Smaller changes leave too little memory to return. `connectionsMin` handshakes must use less
+  /// memory than `growthMin`. Otherwise, after a trim in the middle of a burst, the rest of the
+  /// burst could trigger neither rule, and its memory would stay with malloc.
   private static let connectionsMin = 64
   private static let growthMin: UInt64 = 8 << 20
 

@@ -1,13 +1,13 @@
 import Configuration
 import Handover
 
-/// What the running process's settings must allow, for a restart without a drain.
+/// Decides whether the running process's settings allow a restart without a drain.
 struct QuickRestart {
   let settingsDigest: String
   let hasPassthroughPort: Bool
   let hasActivatedClientPorts: Bool
 
-  /// Nil if they allow it.
+  /// Why the process must drain although it has a permit; nil if it may restart quickly.
   func drainReason(despite permit: RestartPermit) -> DrainReason? {
     if permit != .verifiedBySetup, permit != .settings(digest: settingsDigest) {
       return .changedSettings

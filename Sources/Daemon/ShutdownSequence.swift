@@ -3,7 +3,7 @@ import Redirect
 import Serving
 import Sys
 
-/// With which stage a shutdown begins, which stage follows which, and when.
+/// Decides the stages of a shutdown: which comes first, which follows, and when.
 ///
 /// ```
 /// signal ─► preparingRestart ─► restarting ──────────┐
@@ -13,17 +13,18 @@ import Sys
 ///
 /// `preparingRestart` and `finishingRelays` are skipped if they have nothing to do.
 ///
-/// The preparation comes before the decision to restart, and is no part of the stop. A stop cannot
-/// turn back into a drain, so a failover in those seconds would give held requests 503, and a pause
-/// would be forgotten.
+/// The decision to restart quickly is made after `preparingRestart`, which is therefore no part of
+/// the stop. A stop cannot turn back into a drain. If the stop began earlier, a failover during the
+/// preparation would give held requests 503, and a pause would be forgotten.
 ///
 /// Relays are not handed to the next process. With systemd's descriptor store, a host with a
 /// passthrough port would restart in under 2 s. But that needs about 600 lines and a stored format,
 /// and lets a relay outlive the settings that admitted it.
 struct ShutdownSequence {
-  /// How long responses close their connections before a quick restart. The stop then closes only
-  /// connections that have been idle for this long, and clients check those before they use them:
-  /// Apache HttpClient does so after two seconds, and does not repeat a failed POST.
+  /// For this long before a quick restart, each response closes its connection. The connections
+  /// that remain for the stop to close have then been idle for this long, so clients check them
+  /// before reuse. Apache HttpClient checks only after two idle seconds, and does not repeat a
+  /// failed POST.
   static let preparationTime = Duration.seconds(3)
 
   let drainDelay: Duration
@@ -59,7 +60,8 @@ struct ShutdownSequence {
     if hasTarget, hasConnections {
       return Step(stage: .preparingRestart(until: now + Self.preparationTime, drainStart: nil))
     }
-    // The next process has a target. If this process has none, its held requests wait in vain.
+    // The permit means that the next process can find a target. If this process has none, end its
+    // holds, which would be in vain.
     return Step(stage: .restarting(schedule(from: now), keepsHolds: hasTarget))
   }
 
@@ -105,7 +107,7 @@ struct ShutdownSequence {
     }
   }
 
-  /// The last drain. One that has already begun counts towards its time.
+  /// Begins the final drain. If a drain is already under way, its time so far counts.
   private func drain(after stage: Lifecycle.Stage, reason: DrainReason?, now: MonotonicTime) -> Step
   {
     Step(stage: .draining(since: stage.drainStart ?? now, isFinal: true), drainReason: reason)

@@ -3,9 +3,10 @@ import Synchronization
 import Sys
 import Telemetry
 
-/// `--state-file`. It is written on a thread of its own, because a disk can hang.
+/// Writes `--state-file`, on a thread of its own, because a disk can hang.
 final class StateFile: Sendable {
-  /// How often it is written while only the time of the confirmation changes.
+  /// How often the file is written if nothing changes but the time of the target's last
+  /// confirmation.
   private static let interval = Duration.seconds(60)
 
   private let path: String
@@ -36,7 +37,7 @@ final class StateFile: Sendable {
     thread.withLock { $0 = started.take() }
   }
 
-  /// Writes the file once more.
+  /// Writes the file a last time, and waits at most `limit` for the thread to end.
   func stop(within limit: Duration) {
     isStopping.store(true, ordering: .releasing)
     wakeup.signal()
@@ -75,7 +76,8 @@ final class StateFile: Sendable {
       guard let old, old.hasFormerTarget(comparedTo: state) else {
         return Failure(reason: "\(error)")
       }
-      // A restart while the source is down would send clients to that node.
+      // The file still names a former target, so erase that in place. Otherwise a restart while the
+      // member source is down would send clients to that node.
       let isRemoved = overwrite(with: state.withoutTarget.json) || overwrite(with: [])
       return Failure(reason: "\(error)", keepsFormerTarget: !isRemoved)
     }

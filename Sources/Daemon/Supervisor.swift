@@ -34,8 +34,8 @@ final class Supervisor {
   private static let signalsToken: UInt64 = 1
   private static let finishedToken: UInt64 = 2
   private static let reloadedToken: UInt64 = 3
-  /// The longest time from the end of a drain to that of the process. It takes six seconds to know
-  /// that a worker hangs.
+  /// The longest time from `forceClosing` to the exit. It covers the six seconds that it takes to
+  /// notice a hung worker.
   private static let endTimeMax = Duration.seconds(8)
 
   private let configuration: DaemonConfiguration
@@ -77,14 +77,16 @@ final class Supervisor {
   /// Stops the other threads once all loops have ended.
   private func finish() throws(CommandError) -> ExitCode {
     for group in parts.groups { group.join() }
-    // Nobody reads signals from here on, so a second one ends the process by itself.
+    // Nothing reads signals from here on. Unblock them, so that a second signal still ends the
+    // process.
     SignalReader.unblock([SIGTERM, SIGINT])
     let hasDiscoveryStopped = parts.discovery.stop(within: joinTimeout)
     if !hasDiscoveryStopped {
       log.warning(.threadAbandoned, "discovery is stuck; exiting without it")
     }
     parts.stateFile?.stop(within: joinTimeout)
-    // A journal may pause for a while, and the last lines are often the most useful ones.
+    // Wait for the log to be written: journald may stall, and the last lines are often the most
+    // useful.
     defer { parts.logWriter.stop(within: joinTimeout) }
     if let failure = parts.groups.compactMap(\.error).first {
       throw CommandError(exitCode: .osError, message: "workers: \(failure)")
@@ -135,7 +137,8 @@ final class Supervisor {
         switch poller.event(index).token {
         case Self.finishedToken:
           parts.loopEnded.clear()
-          // The process does not run with only some of its loops.
+          // If one loop has failed, shut down: the process must not run with only some of its
+          // loops.
           if parts.groups.contains(where: { $0.error != nil }) {
             lifecycle.enter(.forceClosing)
             wakeLoops()
@@ -229,7 +232,7 @@ final class Supervisor {
     let permit = RestartHandover(environment: configuration.environment)?.takePermit()
     let hasConnections = parts.redirects.clientLoops.slots.inUse > 0
     let destination = parts.cell.destination.load()
-    // Health checks fail before systemd is notified.
+    // Enter the first stage before notifying systemd, so that a drain's health checks already fail.
     advance { stage in
       shutdown.first(
         after: stage, permit: permit, hasConnections: hasConnections, destination: destination,
@@ -246,8 +249,8 @@ final class Supervisor {
 
   private var stageEnd: MonotonicTime? { shutdown.end(of: lifecycle.stage, open: openPorts) }
 
-  /// How long the exit waits for another thread: a second, if `--shutdown-timeout` has that left,
-  /// and always long enough for one that does not hang.
+  /// How long the exit waits for another thread: what is left of `--shutdown-timeout`, up to a
+  /// second. The minimum of 100 ms is enough for a thread that does not hang.
   private var joinTimeout: Duration {
     let timeLeft = stageEnd.map { $0 - .now() } ?? .zero
     return max(.milliseconds(100), min(.seconds(1), timeLeft))
@@ -281,7 +284,8 @@ final class Supervisor {
       log.info(.stopping, "stopping: finishing in-flight requests")
     case .forceClosing:
       log.warning(.shutdownTimeout, "shutdown timeout: force-closing open connections")
-      // Workers that do not hang have until then to respond to their held requests.
+      // Give the workers a second to respond to their held requests, before checking for hung
+      // workers.
       nextCheck = .now() + .seconds(1)
     case .running, .finishingRelays, .stopping:
       break

@@ -39,17 +39,17 @@ final class SystemdNotifier {
     }
   }
 
-  /// The listeners are bound, and all files are loaded, or a reload has ended. Clients are served,
-  /// whether Vault is known or not.
+  /// Reports that startup or a reload has finished. At startup, the listeners are bound and all
+  /// files are loaded, but the active node may still be unknown.
   func ready() { notifyState("READY=1") }
 
   /// A reload begins. `ready` ends it.
   func reloading() {
-    // systemd matches this to its own signal by the time.
+    // systemd uses the timestamp to match this message to the reload signal that it sent.
     notifyState("RELOADING=1", "MONOTONIC_USEC=\(MonotonicTime.now().nanoseconds / 1000)")
   }
 
-  /// The process ends within `limit`, which may be longer than the manager would wait.
+  /// Reports that the process will end within `limit`, and extends systemd's stop timeout to match.
   func stopping(within limit: Duration) {
     notifyState("STOPPING=1", "EXTEND_TIMEOUT_USEC=\(limit.wholeNanoseconds / 1000)")
     isStopping = true
@@ -58,7 +58,7 @@ final class SystemdNotifier {
   /// Sends what is due. Call it at least once a second, and at `nextWatchdog`.
   ///
   /// - Parameters:
-  ///   - problems: with files, each as a sentence.
+  ///   - problems: the problems with files, each as a sentence.
   ///   - isAlive: whether every worker's event loop is running.
   func tick(
     _ readiness: Readiness, hasFailedReload: Bool, problems: [String], connections: Int,
@@ -83,8 +83,8 @@ final class SystemdNotifier {
     }
   }
 
-  /// Sends a state change, now or at a later tick. It replaces a pending one of the same kind. None
-  /// follows `STOPPING=1`.
+  /// Sends a state change, now or at a later tick. It replaces a pending change of the same kind.
+  /// No change is sent after `STOPPING=1`.
   private func notifyState(_ assignments: String...) {
     if isStopping { return }
     pending.removeAll { $0.first == assignments.first }

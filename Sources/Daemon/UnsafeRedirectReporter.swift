@@ -6,7 +6,8 @@ import Telemetry
 /// Counts and logs the requests that were refused as an `UnsafeRedirect`, for all workers.
 final class UnsafeRedirectReporter: Sendable {
   private let log: Log
-  /// Each reason has its own limiter, so that a busy agent does not hide a failing backup.
+  /// Each reason has its own log limiter, so that a busy agent's refusals do not hide a refused
+  /// snapshot.
   private let entries = Mutex(
     UnsafeRedirect.allCases.map { (tally: UnsafeRedirectTally($0), limiter: LogLimiter()) })
 

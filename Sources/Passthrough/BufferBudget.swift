@@ -3,10 +3,10 @@ import Sys
 
 /// The kernel memory that all relays together may use beyond their fixed buffers.
 ///
-/// Fixed buffers allow about 100 KiB per round trip. A direction that autotunes reserves the maxima
-/// of `tcp_rmem` and `tcp_wmem` as they were at the start, or 36 MiB if the unit hides `/proc/sys`.
-/// So large maxima leave room for few directions, and a few stalled readers can confine all other
-/// transfers to their fixed buffers.
+/// Fixed buffers allow about 100 KiB per round trip. To go faster, a `Flow` lets the kernel
+/// autotune its buffers. It first reserves the maxima of `tcp_rmem` and `tcp_wmem` as read at
+/// startup, or 36 MiB if the unit hides `/proc/sys`. With large maxima, few flows fit the budget,
+/// so a few stalled readers can confine all other transfers to their fixed buffers.
 final class BufferBudget: Sendable {
   /// The sizes to which the kernel may grow the buffers of one direction.
   let autotuningMax: SocketBuffers
@@ -30,7 +30,8 @@ final class BufferBudget: Sendable {
     }
   }
 
-  /// Records what the kernel has already granted or, if negative, what is free again.
+  /// Charges bytes that the kernel has already granted, even beyond the limit. A negative value
+  /// frees bytes.
   func adjust(by bytes: Int) {
     guard bytes != 0 else { return }
     charged.withLock { $0 += bytes }

@@ -2,16 +2,19 @@ import Sys
 
 /// Decides how large the kernel's buffers for one direction of a relay may get.
 ///
-/// Full speed on a long path takes megabytes, which the budget has only for a few. So a flow that is
-/// fast or blocked reserves the largest buffers, and if it cannot, its buffers stop growing. They
-/// also do after a slow second. The receive buffer then keeps its size, and is charged for that.
-/// Shrinking it below the advertised window would make the kernel drop segments. Before Linux 5.14,
-/// a buffer that was fixed stays fixed.
+/// Full speed on a long path takes megabytes, which the budget can give to only a few flows. So a
+/// flow that is fast or blocked reserves the largest buffers, and the kernel then autotunes them.
+/// The buffers become fixed if the reservation fails, or after a second with little traffic.
+///
+/// A fixed receive buffer keeps its size, which is charged to the budget: shrinking it below the
+/// advertised window would make the kernel drop segments. Before Linux 5.14, a fixed buffer cannot
+/// autotune again.
 struct BufferTuning {
   enum Mode { case initial, fixed, autotuned }
 
   static let period = Duration.seconds(1)
-  /// Less in a period does not make the kernel grow the buffers beyond the budget.
+  /// The bytes per period from which a flow counts as fast. A slower flow does not make the kernel
+  /// grow its buffers beyond the budget.
   static let bulkBytes = 64 << 10
 
   private(set) var mode = Mode.initial
@@ -45,9 +48,9 @@ struct BufferTuning {
     mode = isReserved ? .autotuned : .fixed
   }
 
-  /// Replaces the reservation with what a fixed receive buffer exceeds its allowance by.
+  /// Replaces the reservation with a charge for the receive buffer's bytes beyond `fixedBuffers`.
   ///
-  /// - Parameter receiveBytes: nil if the kernel may still grow it.
+  /// - Parameter receiveBytes: the buffer's size; nil if the kernel may still grow it.
   mutating func charge(receiveBytes: Int?, to budget: BufferBudget) {
     let size = receiveBytes ?? budget.autotuningMax.receiveBytes
     let excess = max(0, size - PassthroughSettings.fixedBuffers.receiveBytes)

@@ -7,10 +7,11 @@ import Telemetry
 
 /// Gets one client a connection to the active node, and holds the client while none is possible.
 ///
-/// A route has the address at which the node is probed, or else those of the target's name, and
-/// then the IP address registered in Consul. `--allow-target` must permit the address, or the name
-/// that it was resolved from, and our own listeners are left out. A client goes to a suspect node
-/// only once its hold has expired, or if no more clients can be held.
+/// It tries the addresses of the `Route`: first the address at which the node is probed, or else
+/// the addresses of the target's name, and then the IP address registered in Consul.
+/// `--allow-target` must permit each address, or the name that it was resolved from. Our own
+/// listeners are left out. A client goes to a suspect node only once its hold has expired, or if no
+/// more clients can be held.
 struct Dialer {
   enum Progress {
     case connecting, held
@@ -64,7 +65,8 @@ struct Dialer {
     let last = context.shared.lastGood.withLock { $0 }
     // If discovery has reordered the addresses, start again with the first.
     var lastGood = last?.route == context.routes.route ? last?.address : nil
-    // Loopback stays the last resort: the node would treat each client as a local client.
+    // Loopback stays the last resort, even if it worked last: the node would take each client for a
+    // local one.
     if lastGood?.isLoopback == true, untried.first?.isLoopback == false { lastGood = nil }
     guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
       let isHeld = wait()
@@ -81,10 +83,11 @@ struct Dialer {
 
   /// Sends the PROXY header once the node has accepted.
   ///
-  /// - Returns: false if the socket is still connecting: the event may be an earlier attempt's.
+  /// - Returns: false if the socket is still connecting, as after a poll event of an earlier
+  ///   attempt.
   mutating func finish(header: [UInt8]?) throws(SystemError) -> Bool {
     guard let node, try node.socket.hasConnected() else { return false }
-    // An empty send buffer takes the whole header.
+    // The new socket's send buffer is empty, so it has room for the whole header.
     if let header, node.socket.send(header.span) != .bytes(header.count) {
       throw SystemError("send", code: ECONNRESET)
     }
@@ -93,7 +96,7 @@ struct Dialer {
     return true
   }
 
-  /// - Returns: false if the hold is over or full.
+  /// Holds the client. Returns false if its hold has expired, or no more clients can be held.
   private mutating func wait() -> Bool {
     guard holdEnd > context.now else { return false }
     let hasPermit = hold.acquire(from: context.shared.limits.holds, now: context.now)

@@ -1,30 +1,32 @@
 import Redirect
 import Sys
 
-/// What is known against the node of a relay, once new connections no longer go there.
+/// Marks a relay whose node is no longer active, and sets the deadline for closing that relay.
 ///
-/// No state closes a relay that awaits a response. A stopping Vault closes its listener and blocks its
-/// health check while it finishes its calls, and a dead process closes its own sockets.
+/// The node's state alone never closes a relay that awaits a response. A stopping Vault looks dead
+/// while it finishes its calls: it closes its listener and blocks its health check. And if the
+/// process really dies, its sockets close anyway.
 ///
-/// An unreachable node's connections get a TCP keepalive probe each second, so those of a host
-/// without power are reset within 3 s. A call to a frozen process, or one that a dead host has not
-/// acknowledged, waits for the election and `responseTime`. Without a successor, only the idle
-/// timeout ends a call to a frozen process.
+/// Connections to an unreachable node get a TCP keepalive probe each second, so they are reset
+/// within 3 s if the host has lost power. Keepalive does not end a call to a frozen process, or a
+/// call that a dead host has not acknowledged. Such a call ends `responseTime` after the election.
+/// Without a successor, only the idle timeout ends a call to a frozen process.
 struct Failover: Equatable {
-  /// How long a node may still respond once it has a successor. If the response to `seal` were cut,
-  /// the client's retry would seal the successor. That can still happen if a proxy shares one
-  /// connection between clients, because another client's response then looks like that of `seal`.
+  /// How long the old node may still respond once it has a successor. If the response to a `seal`
+  /// request were cut off, the client's retry would seal the successor. That can still happen
+  /// behind a proxy that shares one connection between clients, where another client's response can
+  /// be mistaken for the response to `seal`.
   static let responseTime = Duration.seconds(5)
 
   /// When the relay closes in any case; nil until there is a successor.
   private(set) var end: MonotonicTime?
 
-  /// Nil unless the node is known not to be active. A missing registration or an overdue probe
-  /// proves nothing.
+  /// Nil unless the node has a successor, is known to be inactive, or was so earlier. A missing
+  /// registration or an overdue probe proves nothing.
   ///
   /// - Parameters:
   ///   - state: nil if discovery no longer lists the node.
-  ///   - earlier: what was known before.
+  ///   - earlier: the relay's previous `Failover`, whose deadline is kept.
   init?(state: NodeState?, hasSuccessor: Bool, after earlier: Failover?, now: MonotonicTime) {
     guard earlier != nil || hasSuccessor || Self.isInactive(state) else { return nil }
     end = earlier?.end
@@ -36,7 +38,7 @@ struct Failover: Equatable {
     case .standby, .performanceStandby, .standbyWithoutActive, .disasterRecoverySecondary, .sealed,
       .uninitialized, .removed, .refusing, .unreachable:
       true
-    // A critical check in Consul does not mean that the node is down: its agent may be.
+    // A critical check in Consul may mean that only the node's Consul agent is down.
     case .active, .critical, .unexpected, .untrusted, .unauthorized, .rateLimited, .unknown, nil:
       false
     }

@@ -2,8 +2,9 @@ import Sys
 
 /// One direction of a relayed connection.
 ///
-/// It has no buffer. It peeks at the source, and consumes only the bytes that the destination has
-/// taken. So backpressure is the kernel's, and no byte stays here between two calls.
+/// It has no buffer. It peeks at the source socket, and consumes only the bytes that the
+/// destination has taken. So the kernel provides the backpressure, and no byte stays here between
+/// two calls.
 struct Flow {
   /// The socket that has failed.
   enum Failure { case source, destination }
@@ -15,7 +16,7 @@ struct Flow {
     case finished
   }
 
-  /// The most blocks of one call, so that a bulk transfer does not delay other connections.
+  /// The most blocks that one `pump` relays, so that a bulk transfer does not delay other relays.
   private static let blocksMax = 4
 
   private(set) var state = State.reading

@@ -2,14 +2,14 @@ import ProxyProtocol
 
 /// What the first bytes of a connection show.
 struct Opening {
-  /// A ClientHello has random bytes among this many.
+  /// How many bytes are examined. This is enough to include a ClientHello's random bytes.
   static let length = 64
   private static let tlsHandshakeRecord: UInt8 = 0x16
 
   let isTLS: Bool
   let proxySignature: ProxySignature
-  /// The same each time that this connection passes, if it goes round in a loop. Nil for plain
-  /// HTTP, where unrelated clients begin with the same bytes.
+  /// A hash of the first bytes, which reveals a connection that loops back to this port. Nil for
+  /// plain HTTP, where unrelated clients begin with the same bytes.
   let fingerprint: Int?
 
   init(_ bytes: Span<UInt8>) {

@@ -12,7 +12,7 @@ package final class PassthroughServer: Server {
   private let counts: [RelayCounts]
   package let groups: [LoopGroup]
 
-  /// - Parameter redirects: the group whose connection slots it shares.
+  /// - Parameter redirects: the HTTP workers, whose connection slots this server shares.
   package init(
     _ settings: PassthroughSettings, listeners: [ListeningSocket], beside redirects: LoopGroup,
     limits: SharedLimits, cell: ActiveNodeCell, log: Log, accessLog: LogWriter
@@ -38,7 +38,8 @@ package final class PassthroughServer: Server {
     try RelayLoop(clientLoops, index: index, shared, counts: counts[index], time: time)
   }
 
-  /// All that a relay has to return when it ends, by name.
+  /// How much of each resource the relays hold, by name. A relay must release its share when it
+  /// ends.
   package var resourcesInUse: [String: Int] {
     [
       "slots": clientLoops.slots.inUse, "holds": shared.limits.holds.inUse,

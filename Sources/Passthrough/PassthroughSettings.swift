@@ -5,7 +5,7 @@ import Sys
 package struct PassthroughSettings: Sendable {
   /// What the kernel may buffer for each of a connection's two sockets, unless it is autotuning.
   static let fixedBuffers = SocketBuffers(sendBytes: 128 << 10, receiveBytes: 128 << 10)
-  /// A connection's share of the buffers that autotune.
+  /// What each connection adds to the `BufferBudget`.
   private static let sharedBytes = 256 << 10
   /// The memory budget of one connection, with its objects and the kernel's sockets.
   package static let connectionBytes =
@@ -15,7 +15,7 @@ package struct PassthroughSettings: Sendable {
   /// The PROXY header that the node gets; nil for none.
   package var outbound: ProxyHeader.Version?
   package var proxyHeaderTimeout = Duration.seconds(3)
-  /// Until the client's first byte.
+  /// How long to wait for the client's first byte.
   package var handshakeTimeout = Duration.seconds(10)
   /// Long enough for one lost SYN.
   package var connectTimeout = Duration.seconds(3)
@@ -31,7 +31,7 @@ package struct PassthroughSettings: Sendable {
   package init() {}
 
   /// - Parameters:
-  ///   - connections: `--max-connections`, of which the redirects keep at least half.
+  ///   - connections: `--max-connections`. Relays may take half of these connections.
   ///   - spareBytes: memory that no connection's budget includes.
   package mutating func setBudget(connections: Int, spareBytes: Int) {
     connectionsMax = max(1, connections / 2)

@@ -4,8 +4,11 @@ import Redirect
 import Serving
 import Sys
 
-/// One client's connection, and its connection to the node. It changes only its own state; its loop
-/// then polls its `interests` and sets its `deadline`.
+/// One client's connection, and its connection to the node. A relay changes only its own state.
+/// `RelayLoop` then reads `interest(of:)` and `deadline`, and updates the poller and the timers.
+///
+/// A relay is a *duplicate* while too many others with the same first bytes await a response; see
+/// `RelayState.awaitingResponse`. It is *retired* when a failover or a stop ends it.
 ///
 /// | phase | ends with | at its deadline |
 /// |---|---|---|
@@ -38,7 +41,7 @@ final class Relay {
   /// From the PROXY header, if there is one.
   private(set) var clientAddress: SocketAddress
   let openedAt: MonotonicTime
-  /// Why it may not be served, where the `RelayEnd` is too coarse for that.
+  /// Why the client was refused, if the `RelayEnd` does not say enough; otherwise nil.
   private(set) var failure: Outcome?
 
   private let context: RelayContext
@@ -54,7 +57,8 @@ final class Relay {
   private var since: MonotonicTime
   /// The node, as discovery lists it.
   private var target: RedirectTarget?
-  /// Its key in `RelayState.awaitingResponse`, until the node responds or it is held.
+  /// The relay's key in `RelayState.awaitingResponse`; nil once the node responds or the relay is
+  /// held.
   private var fingerprint: Int?
   private var hasClientPermit = false
 
@@ -92,7 +96,7 @@ final class Relay {
     }
   }
 
-  /// The last traffic; nil if it is blocked, or its client waits for the node.
+  /// The time of the last traffic; nil if a stream is blocked, or the client waits for the node.
   var quietSince: MonotonicTime? {
     if phase == .proxyHeader || phase == .firstByte { return since }
     guard phase == .relaying, streams?.isBlocked == false else { return nil }
@@ -202,7 +206,8 @@ final class Relay {
 
   private func readProxyHeader(isLast: Bool) {
     guard let parser = context.settings.inbound.parser else { return close(.internalError) }
-    // Only once it has sent something: a TCP health check may come from anywhere.
+    // Refuse an untrusted peer only once it sends something: a TCP health check may come from
+    // anywhere.
     if context.settings.inbound.refuses(peerAddress) {
       guard hasInput else {
         if isLast { close(.noData) }
@@ -233,7 +238,7 @@ final class Relay {
     readFirstBytes()
   }
 
-  /// The node gets no connection before this, so a TCP health check never reaches it.
+  /// Dials the node once the client has sent something, so a TCP health check never reaches Vault.
   private func readFirstBytes() {
     let (result, opening) = context.buffers.withScratch(atLeast: Opening.length) { block in
       (client.socket.peek(into: &block), Opening(block.span))
@@ -254,7 +259,8 @@ final class Relay {
     follow(dialer.start())
   }
 
-  /// A node that trusts our header would take the client's for ours, and so believe any address.
+  /// Refuses a client that sends an unexpected PROXY header. A node that trusts this redirector
+  /// would believe that header, so the client could claim any address.
   private func refuseProxyHeader() {
     let reason = "an unexpected PROXY header, or the active node's address leads back to this port"
     context.warn(
@@ -264,9 +270,9 @@ final class Relay {
     close(.proxyHeader)
   }
 
-  /// Polling is level-triggered, so the low-water mark keeps the unread bytes from waking the loop.
-  /// If it wakes without a new byte, the stream has ended, or has an urgent byte, which a peek does
-  /// not pass.
+  /// Waits until more than `count` bytes have arrived. Polling is level-triggered, so the low-water
+  /// mark keeps the unread bytes from waking the loop. A wakeup without a new byte closes the
+  /// relay: the stream has ended, or has TCP urgent data, which a peek cannot read past.
   private func waitForMoreBytes(than count: Int) {
     guard count > undecidedBytes else { return close(.proxyHeader) }
     undecidedBytes = count
@@ -283,8 +289,8 @@ final class Relay {
     close(.loop, resets: true)
   }
 
-  /// Tries again after a wait. A client that has given up meanwhile believes that its request has
-  /// failed, so that must not reach a node.
+  /// Dials again after a wait, unless the client has hung up meanwhile. That client believes that
+  /// its request has failed, so the request must not reach a node.
   private func redial(after error: SystemError? = nil) {
     if client.socket.hasPeerFinished {
       close(.abandonedHold)
@@ -363,7 +369,7 @@ final class Relay {
     return retirement.closeTime(streams.activity, isBlocked: streams.isBlocked)
   }
 
-  /// New connections no longer go to this relay's node.
+  /// Updates `retirement.failover`, now that new connections no longer go to this relay's node.
   private func beginFailover() {
     let routes = context.routes
     let newTarget = routes.destination.node?.target
@@ -371,7 +377,8 @@ final class Relay {
     let state = target.flatMap { routes.states[$0.authority] }
     let failover = Failover(
       state: state, hasSuccessor: hasSuccessor, after: retirement.failover, now: context.now)
-    // Only the node's kernel can tell a dead host from a Vault that is finishing its calls.
+    // Use TCP keepalive on an unreachable node. A dead host fails it, but a Vault that is finishing
+    // its calls does not.
     node?.keepalive = state == .unreachable ? .fast : .usual
     guard failover != retirement.failover else { return }
     retirement.failover = failover
@@ -384,7 +391,7 @@ final class Relay {
   }
 
   private func retireIfDue() {
-    // Bytes that have just arrived mean that it is not quiet after all.
+    // Relay first: bytes that have just arrived mean that the relay is not quiet after all.
     pump(from: .node)
     pump(from: .client)
     guard phase == .relaying, let retirementTime, retirementTime <= context.now else { return }
@@ -411,7 +418,8 @@ final class Relay {
 
   /// The sockets close when the loop releases this object.
   ///
-  /// - Parameter resets: the streams are truncated, which an orderly close would hide from the peers.
+  /// - Parameter resets: whether to reset the connections. An orderly close would hide from the
+  ///   peers that their streams were truncated.
   func close(_ end: RelayEnd, resets: Bool = false) {
     guard phase != .closed else { return }
     phase = .closed

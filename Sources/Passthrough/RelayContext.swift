@@ -34,7 +34,7 @@ final class RelayContext {
       event, message, metadata: metadata.merging(["suppressed": "\(suppressed)"]) { $1 })
   }
 
-  /// - Parameter error: nil if the peer may not send a header.
+  /// - Parameter error: nil if the peer is not in `--proxy-protocol-from`.
   func proxyHeaderRefused(_ error: ProxyHeaderError?, from peer: SocketAddress) {
     let reason = error.map { "\($0.message)" } ?? "its address is not in --proxy-protocol-from"
     warn(

@@ -23,7 +23,7 @@ enum RelayEnd: String, CaseIterable, Sendable {
   case connectFailed = "connect_failed"
   /// The client hung up while it waited for a node.
   case abandonedHold = "abandoned_hold"
-  /// Over `--hold-max`.
+  /// The client could not be held, because `--hold-max` was reached.
   case holdLimit = "hold_limit"
   case addressLimit = "address_limit"
   case proxyHeader = "proxy_header"

@@ -19,9 +19,9 @@ package final class RelayLoop: ConnectionSink {
   private var relays: [(relay: Relay, state: RelayCounts.State?)?] = []
   private var freeSlots: [Int] = []
   private var closedSlots: [Int] = []
-  /// Empty between iterations. It is kept for its capacity.
+  /// Empty between iterations. It is a property so that its storage is reused.
   private var expiredSlots: [Int] = []
-  /// One list: the connections that are quiet, the longest first.
+  /// The slots of the quiet relays, beginning with the relay that has been quiet longest.
   private var idle = SlotLists(lists: 1)
 
   init(_ group: LoopGroup, index: Int, _ shared: RelayState, counts: RelayCounts, time: TimeSource)
@@ -49,7 +49,7 @@ package final class RelayLoop: ConnectionSink {
 
   /// Handles the events that have come, and the timers that are due.
   ///
-  /// - Parameter waits: false if the caller moves the clock, which waiting would not.
+  /// - Parameter waits: false in a simulation, whose clock does not advance while the loop sleeps.
   /// - Returns: the number of events and expired deadlines.
   @discardableResult
   package func iterate(waits: Bool) throws(SystemError) -> Int {
@@ -97,14 +97,15 @@ package final class RelayLoop: ConnectionSink {
   private func beginStop(_ schedule: StopSchedule) {
     guard context.stop == nil else { return }
     context.stop = schedule
-    // Only systemd's socket keeps new clients for the next process. Ours would refuse them.
+    // systemd's socket keeps new clients waiting for the next process, so accepting can end early.
+    // A socket that this process has bound would refuse them, so it accepts until the last second.
     let keepsBacklog = group.sockets.allSatisfy(\.isSocketActivated)
     acceptor.stop(at: keepsBacklog ? schedule.acceptEnd : schedule.lastSecond)
     for slot in relays.indices { with(slot) { $0.beginStop() } }
   }
 
-  /// The next process cannot start while a relay is open. So the port accepts as long as one is, or
-  /// new clients would wait in the backlog for nothing.
+  /// Stops accepting once no relay is open. Until then, the next process cannot start, so new
+  /// clients would wait in the backlog for nothing.
   private func stopAcceptingIfDrained() {
     let shared = context.shared
     if !shared.hasDrained.load(ordering: .acquiring) {
@@ -124,7 +125,7 @@ package final class RelayLoop: ConnectionSink {
   }
 
   package func evict() -> Bool {
-    // A request that is still in the kernel makes its connection busy again.
+    // Skip a relay with unread input: a request is waiting in the kernel, so the relay is not idle.
     let candidates = idle.slots(0).prefix(16).filter {
       now - idle.time(of: $0) >= StopSchedule.backlogWaitMax
     }
@@ -135,8 +136,8 @@ package final class RelayLoop: ConnectionSink {
     return true
   }
 
-  /// Every call into a connection goes through here, which then brings the poller, the deadline and
-  /// the gauges in line with its state.
+  /// Runs `body` on a relay, and then updates the poller, the deadline and the gauges from the
+  /// relay's state. Every call into a relay goes through here.
   private func with(_ slot: Int, _ body: (Relay) -> Void) {
     guard let (relay, counted) = relays[slot] else { return }
     body(relay)

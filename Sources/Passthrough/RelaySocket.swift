@@ -12,8 +12,8 @@ final class RelaySocket {
     self.socket = socket
   }
 
-  /// - Parameter interest: nil removes it from the poller, which would otherwise report a closed
-  ///   connection without end.
+  /// - Parameter interest: nil removes the socket from the poller, which would otherwise keep
+  ///   reporting a closed connection.
   func poll(for interest: Interest?, with poller: Poller, token: UInt64) throws(SystemError) {
     guard interest != registered else { return }
     if let interest, registered == nil {
@@ -26,7 +26,8 @@ final class RelaySocket {
     registered = interest
   }
 
-  /// Without a reset, the kernel still sends what is queued, but not for ever.
+  /// Sets how the socket will close. Without a reset, the kernel still sends the queued bytes, but
+  /// gives up on a stalled peer after 60 s.
   func prepareClose(resets: Bool) {
     if resets {
       socket.resetOnClose()

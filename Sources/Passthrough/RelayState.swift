@@ -9,14 +9,16 @@ final class RelayState: Sendable {
   let cell: ActiveNodeCell
   let limits: SharedLimits
   let bufferBudget: BufferBudget
-  /// Counts, by their first bytes, the connections to which the node has not sent anything yet. If
-  /// the node's address leads back here, one client makes such connections without end. With our
-  /// PROXY header, the first one to return is closed. Without it, this limit ends a loop of TLS,
-  /// and only the connection limit bounds a loop of plain HTTP.
+  /// Limits how many connections with the same `Opening.fingerprint` may await the node's first
+  /// byte. If the node's address leads back to this port, one client causes an endless chain of
+  /// such connections, and this limit ends the chain.
+  ///
+  /// Plain HTTP has no fingerprint, so only the connection limit bounds its chain. If we send a
+  /// PROXY header, no chain forms: the first connection that returns is closed.
   let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
   let lastGood = Mutex<(address: SocketAddress, route: Route?)?>(nil)
-  /// During a stop: at one moment no relay was open, so all loops stop accepting.
+  /// Set during a stop, as soon as no relay is open. All loops then stop accepting.
   let hasDrained = Atomic(false)
   let log: Log
   let accessLog: LogWriter

@@ -4,7 +4,7 @@ import Sys
 /// Decides when a failover or a stop closes a relay that neither side has closed.
 ///
 /// A drain closes nothing. A stop waits for the open relays, and keeps serving redirects meanwhile.
-/// A client that polls over one connection makes it last almost until the deadline.
+/// A client that polls over one connection makes the stop last almost until the deadline.
 ///
 /// | when, with the default timeout of 20 s | what happens |
 /// |---|---|
@@ -13,18 +13,19 @@ import Sys
 /// | 1 s before the deadline | nothing is accepted; a relay closes once its node has responded |
 /// | at the deadline | relays that await a response are reset, and the exit code is 1 |
 struct Retirement {
-  /// Nil while its node may be active.
+  /// Nil while the relay's node may still be active.
   var failover: Failover?
   var stop: StopSchedule?
   /// The silence after which a response is taken to be complete.
   private var pause = Self.shortestPause
 
-  /// A response is often several writes.
+  /// The lower bound of `pause`. A node often sends one response in several writes.
   private static let shortestPause = Duration.milliseconds(50)
 
   var isPending: Bool { failover != nil || stop != nil }
 
-  /// A large response pauses for a round trip after each congestion window.
+  /// Lengthens `pause`, because a large response stalls for a round trip after each congestion
+  /// window.
   mutating func setRoundTripTime(_ roundTripTime: Duration) {
     pause = Self.shortestPause + roundTripTime * 2
   }
@@ -37,7 +38,7 @@ struct Retirement {
     return now >= stop.lastSecond && activity.hasNodeResponded
   }
 
-  /// Nil while only more traffic can change that.
+  /// When to close the relay; nil if no close is due unless more traffic comes.
   ///
   /// - Parameter isBlocked: bytes wait for a slow reader, so the silence means nothing.
   func closeTime(_ activity: Activity, isBlocked: Bool) -> MonotonicTime? {

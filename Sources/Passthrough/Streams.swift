@@ -6,7 +6,7 @@ import Telemetry
 ///
 /// It is a class because its loop reads it several times for each event, which would copy a struct.
 final class Streams {
-  /// How a relay has ended by its peers' own doing.
+  /// How the client or the node has ended a relay.
   enum End {
     case orderly
     case reset(by: Relay.Side)
@@ -56,8 +56,8 @@ final class Streams {
     if outgoing == .reading { interest.insert(.read) }
     if incoming == .blocked { interest.insert(.write) }
     if withholdsRequests { interest.remove(side == .client ? .read : .write) }
-    // Without any interest, a reset is still reported. But so is a socket that is shut down both
-    // ways, and that without end.
+    // epoll reports a reset even without any interest. But it also keeps reporting a socket that is
+    // shut down both ways, so such a socket must leave the poller.
     return interest.isEmpty && incoming == .finished ? nil : interest
   }
 
@@ -71,7 +71,8 @@ final class Streams {
   func pump(from side: Relay.Side, isBroken: Bool) -> End? {
     let (failure, hasEnded) = transfer(from: side, isBroken: isBroken)
     if isBroken || failure == .source {
-      // A client that has closed its socket responds to the node's close_notify with a reset.
+      // A client that has closed its socket answers the node's close_notify with a reset. After a
+      // delayed FIN, that reset counts as an orderly end.
       guard side == .client, delayedFIN != nil else { return .reset(by: side) }
       node.socket.resetOnClose()
       return .orderly
@@ -89,10 +90,12 @@ final class Streams {
     return nil
   }
 
-  /// Whoever sends the first FIN keeps its port for a minute, in TIME_WAIT. If that were the relay,
-  /// a client that connects for each request would use up the local ports. So a client's half-close
-  /// after the node has sent last reaches the node as a reset, which loses any rest of the
-  /// response. A TLS client's other half-closes are passed on late, so that the node can close
+  /// Passes the client's FIN on, but avoids being the first to send a FIN to the node. That would
+  /// keep a local port in TIME_WAIT for a minute, and a client that connects for each request would
+  /// use up the ports.
+  ///
+  /// If the node has sent last and nothing is in transit, the node gets a reset, which loses any
+  /// rest of the response. Otherwise a TLS client's FIN is delayed, so that the node can close
   /// first.
   private func handleClientFIN() -> End? {
     let isDrained = !isBlocked && node.socket.unreadBytes == 0 && node.socket.isFlushed
@@ -109,7 +112,7 @@ final class Streams {
     return nil
   }
 
-  /// - Returns: with whether the stream has ended in this call.
+  /// - Returns: the socket that has failed, if any, and whether the stream has ended in this call.
   private func transfer(from side: Relay.Side, isBroken: Bool)
     -> (Flow.Failure?, hasEnded: Bool)
   {
@@ -166,8 +169,9 @@ final class Streams {
     return interest
   }
 
-  /// Sends the rest to the client, and discards its input. This goes on while the kernel has unsent
-  /// bytes, because input after a close would make it drop them.
+  /// Sends the remaining bytes to the client, and discards the client's input. Returns nil while
+  /// the kernel has unsent bytes, since input that arrived after a close would make the kernel drop
+  /// them.
   func flush() -> End? {
     let (failure, hasEnded) = transfer(from: .node, isBroken: false)
     if let failure { return .reset(by: failure == .source ? .node : .client) }
@@ -182,7 +186,7 @@ final class Streams {
   func prepareClose(resets: Bool) {
     toNode.tuning.release(context.shared.bufferBudget)
     toClient.tuning.release(context.shared.bufferBudget)
-    // A reset would discard the rest of a complete stream.
+    // Do not reset a socket whose stream is complete: that would discard its unsent bytes.
     client.prepareClose(resets: resets && toClient.state != .finished)
     node.prepareClose(resets: resets && toNode.state != .finished)
   }

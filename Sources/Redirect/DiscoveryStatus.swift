@@ -1,6 +1,6 @@
 package import Sys
 
-/// The state of discovery, for health, metrics and the log. Requests do not depend on it.
+/// The state of discovery, for health checks, metrics and the log. Redirects do not depend on it.
 package struct DiscoveryStatus: Equatable, Sendable {
   package enum Source: String, Sendable {
     case consul, probe, seed
@@ -22,16 +22,16 @@ package struct DiscoveryStatus: Equatable, Sendable {
   package var state: State
   /// When the source last responded.
   package var lastSuccess: Moment?
-  /// When the source, or the published node itself, last confirmed the published state.
+  /// When the member source, or the target itself, last confirmed the published state.
   package var lastKnown: Moment?
-  /// When that confirmation is older than `--stale-limit`; nil if never.
+  /// When `lastKnown` becomes older than `--stale-limit`; nil without a limit or a confirmation.
   package var staleAt: MonotonicTime?
   /// Why the last attempt failed, or what was unusual about the last response. Discovery passes
   /// the text through `sanitized`, so it is one short line without query strings.
   package var lastError: String?
   /// Consul's index in the last response, if it had one.
   package var index: UInt64?
-  /// In a fixed order.
+  /// The known nodes, in a fixed order.
   package var nodes: [NodeReport] = []
   package var warnings: [DiscoveryWarning] = []
   /// The IP addresses of the target, as far as they are known.

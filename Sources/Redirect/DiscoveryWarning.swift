@@ -4,13 +4,13 @@ package enum DiscoveryWarning: Equatable, Sendable {
   case otherClusters([String])
   /// The names of one cluster's active nodes, other than the target.
   case otherActiveNodes([String])
-  /// With seeds: nothing else responds that could name the target's successor.
+  /// With seeds: only the target responds, so no other node could name its successor.
   case lastKnownNode
-  /// With Consul and probes: the target is still active, although Consul has lost it.
+  /// With Consul and probes: the target is still active, although Consul no longer lists it.
   case activeNodeDeregistered
   /// With Consul and probes: the target is still active, although Consul has it in maintenance.
   case activeNodeInMaintenance
-  /// The target's host.
+  /// The target's host name does not resolve on this host.
   case unresolvedTarget(String)
 
   package var text: String {

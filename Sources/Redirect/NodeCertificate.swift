@@ -1,5 +1,5 @@
-/// A certificate at whose end the redirector will reject a node. It is only reported: no choice of a
-/// node and no health check depends on it. Times are in Unix time.
+/// A certificate in a node's chain. Once it expires, the redirector rejects the node. This value is
+/// only reported: it affects neither the target nor health checks. Times are in Unix time.
 package struct NodeCertificate: Hashable, Sendable {
   /// The raw value is the label in metrics.
   package enum Role: String, CaseIterable, Sendable {
@@ -33,8 +33,9 @@ package struct NodeCertificate: Hashable, Sendable {
 
   package var lifetimeSeconds: Int64 { notAfter - notBefore }
 
-  /// These steps are late, because other tools renew the nodes' certificates: Vault Agent as late as
-  /// at 95 % of the lifetime. The alert `VaultRedirectorNodeCertificateExpires` has the same steps.
+  /// How urgent the expiry is. The thresholds are late, because Vault Agent may renew a certificate
+  /// as late as at 95 % of its lifetime. The alert `VaultRedirectorNodeCertificateExpires` has the
+  /// same thresholds.
   package func stage(at now: Int64) -> Stage {
     let left = notAfter - now
     if left <= min(lifetimeSeconds / 100, 7 * 86_400) { return .critical }

@@ -1,14 +1,15 @@
-/// Why a node would get no client even as the leader. It is for the alerts and the diagnosis, and
-/// no selection depends on it.
+/// Why a node would get no clients even as the leader. Alerts and the diagnosis report this, but
+/// the choice of the target does not depend on it.
 package enum NodeExclusion: Equatable, Sendable {
-  /// It lacks this tag of `--require-tag`, which a leader does not gain.
+  /// The node lacks this tag of `--require-tag`, and would not gain it by becoming the leader.
   case missingTag(String)
   /// It is outside `--allow-target`, is our own listener, or has no usable address.
   case address(reason: String, fault: DiscoveryFault?)
   case otherCluster(reason: String)
   /// Without probes: it lacks the check with this ID, which marks the leader.
   case missingCheck(String)
-  /// Without probes: other nodes register themselves, and this one does not, so Vault would not tag it.
+  /// Without probes: Vault has registered other nodes in Consul, but not this node, so Vault would
+  /// not tag it as active.
   case missingRegistration
 
   package var text: String {

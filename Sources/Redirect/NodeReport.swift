@@ -10,7 +10,8 @@ package struct NodeReport: Equatable, Sendable {
   package let fault: DiscoveryFault?
   /// Nil unless it is known that the node would get no client as the leader.
   package let exclusion: NodeExclusion?
-  /// Its leaf, and its CA that expires first; empty unless they are known and watched.
+  /// The node's leaf, and the CA in its chain that expires first. Empty if they are unknown, and
+  /// for a seed, an unresponsive node or a node of another cluster.
   package let certificates: [NodeCertificate]
 
   package init(

@@ -1,21 +1,22 @@
 package import Sys
 
-/// Whether load balancers should send clients here, and all that is known at that moment.
+/// Whether load balancers should send clients here, and the snapshot on which that is based.
 package struct Readiness: Sendable {
-  /// In the status for systemd, where set-up looks for it, also in the process that it replaces.
+  /// Appears in systemd's status text while there is no target. The setup command looks for these
+  /// words, also in the status of the daemon that it replaces.
   package static let noTargetText = "no active node"
-  /// Begins that status during a drain.
+  /// Begins systemd's status text during a drain.
   package static let drainText = "draining: "
 
   package let snapshot: ActiveNodeSnapshot
   /// The time from which ages are measured.
   package let now: Moment
-  /// No node is active, and `RedirectSettings.healthGrace` is not over. An election is not an
-  /// outage: a load balancer that drops all redirectors during one would make it last longer. A
-  /// target that has expired is no election.
+  /// The active node was lost less than `RedirectSettings.healthGrace` ago. Health checks pass
+  /// meanwhile, or a load balancer would drop all redirectors and prolong an election's outage. A
+  /// target that has expired under `--stale-limit` gets no grace, since that is no election.
   package let isInGrace: Bool
-  /// The published state was not confirmed within `RedirectSettings.healthStale`: the source or
-  /// the active node is unreachable. Such a redirector may send clients to a node that has died.
+  /// The published state was not confirmed within `RedirectSettings.healthStale`: the member source
+  /// or the active node is unreachable. Health checks then fail, since the target may have died.
   /// Redirects continue, because some load balancers use all redirectors if none is healthy (AWS's
   /// documentation, "fail open").
   package let isStale: Bool
@@ -37,8 +38,8 @@ package struct Readiness: Sendable {
     }
     let status = snapshot.status
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
-      // Responses may be rare, which is fine as long as the last one has confirmed the node. One
-      // that has withdrawn the node confirms that there is none.
+      // Rare responses are fine if the last response confirmed the node. A response that withdrew
+      // the node also counts: it confirms that no node is active.
       let lastResponse = status.lastSuccess?.monotonic ?? last
       let isUnconfirmed = snapshot.node != nil && lastResponse > last
       isStale =
@@ -49,8 +50,8 @@ package struct Readiness: Sendable {
     }
   }
 
-  /// Whether the source reports that no node is active. Without a response, one may well be. So
-  /// may a node that is not allowed, or whose own response is missing.
+  /// Whether discovery knows that no node is active. It does not know that while the member source
+  /// is silent, an excluded node is active, or a node's state is in doubt.
   package var knowsNone: Bool {
     let doubtful: [NodeState] = [
       .active, .untrusted, .unauthorized, .rateLimited, .unreachable, .unexpected, .unknown,

@@ -2,9 +2,9 @@ import HTTP1
 import Sys
 
 extension Response {
-  /// The response to `GET /vault-redirector-health`: a JSON object with the keys of vault-redirector
-  /// 0.2.0, and how old the information is. Every client can read it, so the other nodes and the
-  /// errors are only in the admin port's status.
+  /// The response to `GET /vault-redirector-health`: a JSON object with the keys of the Python
+  /// vault-redirector 0.2.0, and the age of the information. Any client can read this response, so
+  /// it omits the other nodes and the errors, which the admin port shows.
   ///
   /// The status is 200 if the active node is known, or was lost for less than
   /// `RedirectSettings.healthGrace`, and this state was confirmed within `healthStale`. Otherwise,
@@ -42,6 +42,7 @@ extension Response {
       fields: readiness.isReady ? "" : "Retry-After: 1\r\n", body: json.bytes)
   }
 
-  /// So that the body fits into `responseBytesMax`, even with an escaped list of agents.
+  /// The limit for Consul's address, which may list many agents. The body must fit into
+  /// `responseBytesMax`, even after escaping.
   private static let addressBytesMax = 256
 }

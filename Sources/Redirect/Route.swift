@@ -18,6 +18,6 @@ package struct RouteTable: Sendable {
   package let destination: Destination
   /// Nil while no node is active, or its addresses are unknown.
   package let route: Route?
-  /// By `host:port`.
+  /// The state of each node, by its `host:port`.
   package let states: [String: NodeState]
 }

@@ -10,21 +10,26 @@ package import Sys
 /// The raw value is the `reason` in metrics and in the log. Each reason gets one log line in 10 s,
 /// with one client's address and a count of the other requests.
 package enum UnsafeRedirect: String, CaseIterable, Sendable {
-  /// Vault Agent and Vault Proxy replace the body of a relayed request with `null` on the second
-  /// hop. Vault then applies its defaults: `token create -policy=app` returns a root token.
-  /// OpenBao's keep the body, but nothing in a request distinguishes them reliably.
-  /// An agent with a `cache` block relays its own templates' writes, so a template that issues a
-  /// certificate fails, and one with a leased secret loops on 421 at its renewal.
+  /// Vault Agent and Vault Proxy replace a relayed request's body with `null` when they follow a
+  /// redirect. Vault then applies its defaults: `token create -policy=app` returns a root token.
+  /// OpenBao's agent and proxy keep the body, but their requests cannot reliably be told apart.
+  ///
+  /// An agent with a `cache` block also relays the writes of its own templates. So a template that
+  /// issues a certificate fails, and a template with a leased secret loops on 421 when it renews.
   case agentBody = "agent_body"
-  /// The Go client reads the snapshot from the 307, which has no body (vault#15258).
-  /// OpenBao's saves it from 2.7.3 on.
+  /// Vault's Go client reads the snapshot from the 307, which has no body (vault#15258). OpenBao's
+  /// client works from 2.7.3 on.
   case snapshotSave = "snapshot_save"
-  /// The Go client cannot rewind the file, and before 2.7.3 OpenBao's reports success all the same.
+  /// The Go client cannot rewind the file to send it again. Before 2.7.3, OpenBao's client still
+  /// reports success.
   case snapshotRestore = "snapshot_restore"
-  /// vault-client-go cannot rewind a reader, nor can requests (which hvac uses) and aiohttp rewind a
-  /// generator. They send the second request without a body. Objects, bytes and regular files have a
-  /// length, so a chunked request stands for a stream. The guess also refuses `WriteFromBytes` with
-  /// no bytes, aiohttp's `chunked=True`, and requests' empty files and reusable iterables.
+  /// A client that cannot rewind a streamed body follows the redirect without the body. This
+  /// affects a reader in vault-client-go, and a generator in aiohttp or Python's `requests` (which
+  /// hvac uses).
+  ///
+  /// Objects, bytes and regular files have a length, so a chunked request is taken for a stream.
+  /// That guess also refuses `WriteFromBytes` with no bytes, aiohttp's `chunked=True`, and empty
+  /// files and reusable iterables in `requests`.
   case streamedBody = "streamed_body"
 
   /// Nil if the request can be redirected.
@@ -82,8 +87,8 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
     return bytes.hasPrefix(agent, "vault-client-go/") || bytes.hasPrefix(agent, "python-requests/")
   }
 
-  /// A namespace may precede these paths. Go's own `net/http` follows the redirect correctly;
-  /// `X-Vault-Request` distinguishes Vault's client library from it.
+  /// Whether Vault's Go client is saving or restoring a snapshot. A namespace may precede the path.
+  /// Plain `net/http` follows the redirect correctly, and sends no `X-Vault-Request`.
   @inline(__always)
   private static func isGoSnapshot(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
     let path = head.target.path
@@ -97,7 +102,8 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
       && head.field("x-vault-request", in: bytes) != nil
   }
 
-  /// `vault write -f` sends `null`, and other clients `{}`. Losing those changes nothing.
+  /// Whether losing the body would matter. The `null` of `vault write -f` and the `{}` of other
+  /// clients hold no parameters.
   @inline(__always)
   private static func hasParameters(_ head: RequestHead) -> Bool {
     switch head.framing {
@@ -107,7 +113,9 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
     }
   }
 
-  /// Reads `Vault Agent API Proxy/2.0.1 (+https://…; go1.26.3); <the caller's User-Agent>`.
+  /// Whether Vault Agent or Vault Proxy relays the request, and would do harm by losing its body.
+  /// Their `User-Agent` is like
+  /// `Vault Agent API Proxy/2.0.1 (+https://…; go1.26.3); <the caller's User-Agent>`.
   private static func isRelayedByVault(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
     guard let agent = head.field("user-agent", in: bytes),
       bytes.hasPrefix(agent, "Vault Agent API Proxy/")
@@ -116,8 +124,8 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
     let text = String(decoding: agent.prefix(256).map { bytes[$0] }, as: UTF8.self)
     // A token is renewed even without its body, which has only the advisory `increment`.
     if bytes.hasSuffix(head.target.path, "/auth/token/renew-self") { return false }
-    // The cache renews leases itself, correctly, and names no caller. The path must be checked too,
-    // because a caller need not send a User-Agent.
+    // Allow the lease renewals of the agent's own cache, which work. Their User-Agent names no
+    // caller. Check the path too, because a real caller need not send a User-Agent.
     return text.contains("); ") || !bytes.hasSuffix(head.target.path, "/sys/leases/renew")
   }
 }
@@ -126,7 +134,7 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
 package struct UnsafeRedirectTally: Sendable {
   package let reason: UnsafeRedirect
   package private(set) var count: UInt64 = 0
-  /// Nil before the first.
+  /// The latest refusal; nil if there has been none.
   package private(set) var last: (client: SocketAddress, time: Moment)?
 
   package init(_ reason: UnsafeRedirect) {

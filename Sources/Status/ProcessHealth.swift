@@ -3,20 +3,20 @@ package import Sys
 package import TLS
 package import Telemetry
 
-/// The main thread publishes this once a second.
+/// The state of the threads, TLS files and traffic. The main thread publishes it once a second.
 package struct ProcessHealth: Sendable {
   /// The main thread counts as stuck after this long without an update.
   private static let ageMax: Duration = .seconds(10)
 
   private var time: MonotonicTime
   private var areThreadsAlive = true
-  /// A replaced TLS file could not be used, and its previous content is still in use.
+  /// A replaced TLS file could not be used, so its previous content is still in effect.
   private(set) var hasFailedReload = false
   private(set) var tlsWarnings: [TLSWarning] = []
   package var certificateRejections: [CertificateVerdict.Rejection] = []
-  /// For each changed source of set-up that is not installed, a line with the cause and the remedy.
+  /// A line for each changed source file that a sync has rejected, with the cause and the remedy.
   package var refusedSources: [String] = []
-  /// A line for each unusable file for Consul or the nodes, and one while reading a file is blocked.
+  /// A line for each unusable file for Consul or the nodes, plus a line while a read is blocked.
   package var fileProblems: [String] = []
   package var listenerProblems: [ListenerProblem] = []
   /// Client traffic over the last minute.

@@ -65,7 +65,7 @@ extension StatusReport {
       snapshot.status.isVerified
       ? ""
       : "<br>\n<small>This address is not verified: see --verify-target and --diagnose.</small>"
-    // It may have been active for long before this process first saw it.
+    // The first node may have been active long before this process saw it, so show no time for it.
     let isFirst = snapshot.previous == nil && snapshot.changes.count <= 1
     let tenure: HTML =
       isFirst

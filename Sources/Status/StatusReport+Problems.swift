@@ -91,7 +91,8 @@ extension StatusReport {
     }
     let causeAndFallback = cause + (fallback.map { ". No active node: \($0)" } ?? "")
     if readiness.isStale, let last = status.lastKnown {
-      // Standbys may still respond, so this is not the age of the last response.
+      // Show the age of the last confirmation, not of the last response: standbys may still
+      // respond.
       let age = (now.monotonic - last.monotonic).humanReadable
       return [.alarm("The active node has not been confirmed for \(age)\(causeAndFallback)")]
     }
@@ -132,10 +133,11 @@ extension StatusReport {
 
   private var certificateProblems: [Problem] {
     process.certificateRejections.compactMap { rejection in
-      // `expiryProblems` has these.
+      // `expiryProblems` already reports these two causes.
       if [.leafValidity, .intermediateValidity].contains(rejection.cause) { return nil }
       let text = "\(rejection.warning)".clipped(to: 400) + "; \(rejection.remedy)"
-      // A renewal has accepted that chain, because this host may just lack its root.
+      // Only warn if the system's CAs no longer verify the chain. A renewal may accept such a
+      // chain, because this host may just lack a new public root.
       return rejection.cause == .lostSystemTrust ? .warning(text) : .alarm(text)
     }
   }
@@ -160,7 +162,7 @@ extension StatusReport {
     }
   }
 
-  /// A rejection stays on the page for 15 minutes, so that the affected user can find it.
+  /// A refused request stays on the page for 15 minutes, so that the affected user can find it.
   private var unsafeRedirectProblems: [Problem] {
     unsafeRedirects.compactMap { tally in
       guard let (client, time) = tally.last, now.monotonic - time.monotonic < .seconds(900)
@@ -204,7 +206,7 @@ extension StatusReport {
     }
   }
 
-  /// One for each certificate, however many nodes share it.
+  /// One problem for each certificate that is near its expiry, however many nodes share it.
   private var nodeCertificateProblems: [Problem] {
     var nodeNames: [NodeCertificate: [String]] = [:]
     for node in snapshot.status.nodes {

@@ -43,7 +43,7 @@ package struct StatusReport: Sendable {
   private let sharedHosts: Set<String>
   private var itemsMax = 256
 
-  /// - Parameter expiring: the certificates and revocation lists in use; empty without TLS.
+  /// - Parameter expiring: the loaded certificates and revocation lists; empty without TLS.
   package init(
     _ setup: Setup, _ readiness: Readiness, _ process: ProcessHealth, expiring: [Expiring],
     unsafeRedirects: [UnsafeRedirectTally] = []
@@ -78,7 +78,8 @@ package struct StatusReport: Sendable {
 
   func excerpt<Item>(_ items: [Item]) -> Excerpt<Item> { Excerpt(items, max: itemsMax) }
 
-  /// Whether clients are sent to this node. With `--target-template`, others can have its address.
+  /// Whether clients are sent to this node. The address alone does not tell: with
+  /// `--target-template`, several nodes can share one.
   func isActive(_ node: NodeReport) -> Bool {
     node.address == snapshot.node?.target.authority && node.name == snapshot.node?.name
       && node.reason == nil
@@ -146,7 +147,7 @@ extension Expiring {
     if case .serverAuthority(let option, _, _) = self { option } else { "" }
   }
 
-  /// Never for the servers' CA, which may be a successor that was added ahead of time.
+  /// Always false for a CA of Consul or the nodes, which may be a successor added ahead of time.
   func isNotYetValid(at now: Moment) -> Bool {
     if case .serverAuthority = self { return false }
     return start > now.epochSeconds

@@ -8,7 +8,7 @@ struct ConsulOptions: ParsableArguments {
     case auto, tag, check
   }
 
-  /// Keeps `-p 0`, which 0.2.0 accepted, from becoming a busy loop.
+  /// Keeps `-p 0`, which the Python vault-redirector 0.2.0 accepted, from becoming a busy loop.
   private static let pollIntervalMin = Duration.milliseconds(10)
 
   @Argument(

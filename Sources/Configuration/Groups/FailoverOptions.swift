@@ -38,7 +38,8 @@ struct FailoverOptions: ParsableArguments {
     return .exactly(hold.value)
   }
 
-  /// A blocking query lasts half the limit, and a shorter limit would expire between two of them.
+  /// `--stale-limit`, raised to 2 s unless it is 0. Consul's blocking queries last up to half of
+  /// the limit, and a shorter limit could expire between two queries.
   var effectiveStaleLimit: Duration {
     staleLimit.value == .zero ? .zero : max(staleLimit.value, .seconds(2))
   }

@@ -10,7 +10,8 @@ struct ProbeOptions: ParsableArguments {
       """)
   var verifyTarget = false
 
-  /// These should be the nodes' own listeners: an agent or a proxy can hide a seal for 5 s.
+  /// The URLs should be the nodes' own listeners. An agent or a proxy in between can hide for 5 s
+  /// that a node is sealed.
   @Option(
     "Probe these Vault nodes instead of querying Consul; a list. A name with several addresses, "
       + "such as a headless service, is one node per address.", valueName: "url")
@@ -40,7 +41,8 @@ struct ProbeOptions: ParsableArguments {
   func settings(_ environment: Environment) throws(DiscoveryError) -> ProbeSettings {
     let security = try OutboundSecurity.vault(
       environment: environment, authorityFile: vaultCacert?.path)
-    // `security` has the name without its port, and an IPv6 address without its brackets.
+    // Check the variable itself for a port: `security` has already dropped the port, and any IPv6
+    // brackets.
     let variables = ["BAO_TLS_SERVER_NAME", "VAULT_TLS_SERVER_NAME"]
     if let variable = variables.first(where: { environment[$0] != nil }),
       let name = environment[variable], name.contains(":"), !name.hasSuffix("]")
@@ -70,7 +72,8 @@ struct ProbeOptions: ParsableArguments {
         try VaultAddress(url, option: option)
       }
     }
-    // Vault's variables are all about TLS, and may be set for other programs.
+    // Without TLS, ignore Vault's variables. They all concern TLS, and may be set for other
+    // programs.
     let usesTLS = !vaultSeed.isEmpty || addresses.contains { $0.target.scheme == .https }
     return try CommandError.catching { () throws(DiscoveryError) in
       try NodeURLs(

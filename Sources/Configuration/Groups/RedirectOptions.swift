@@ -29,8 +29,8 @@ struct RedirectOptions: ParsableArguments {
       + "dots, and ? one; a list. (default: all)", valueName: "host")
   var allowTarget: [String] = []
 
-  /// The CLIs, Terraform's provider and Java refuse such a redirect. Other clients follow it, and
-  /// send the token in cleartext.
+  /// The CLIs, Terraform's provider and Java refuse a redirect from https to http. Other clients
+  /// follow it, and send the token in cleartext.
   @Flag(help: "Allow a TLS port to redirect to http, which exposes tokens on the network.")
   var allowDowngrade = false
 

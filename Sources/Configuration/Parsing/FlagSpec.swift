@@ -21,8 +21,9 @@ struct FlagSpec: Sendable {
     return Dictionary(uniqueKeysWithValues: flags.map { ($0.name, $0) })
   }()
 
-  /// The flags of 0.2.0, which alone have letters and abbreviations. ArgumentParser does not expose
-  /// short names; a test compares these with `--help`.
+  /// The short flags, which are those of the Python vault-redirector 0.2.0. Only these flags may
+  /// also be abbreviated. ArgumentParser does not expose short names, so a test compares this table
+  /// with `--help`.
   static let letters: [Character: OptionKey] = [
     "h": .help, "v": .verbose, "l": .logDisable, "V": .version, "S": .https,
     "I": .ip, "p": .pollInterval, "P": .port, "c": .certPath, "k": .keyPath,
@@ -36,7 +37,8 @@ struct FlagSpec: Sendable {
   var isList: Bool { if case .list = kind { true } else { false } }
   var isCounter: Bool { if case .counter = kind { true } else { false } }
 
-  /// Nil for `--help` and `--version`: a service that printed them would exit as if it had served.
+  /// The flag's environment variable. `--help` and `--version` have none: a service with such a
+  /// variable would print the text and exit successfully, without serving.
   var variable: String? {
     if key == .help || key == .version { return nil }
     return Self.variablePrefix + name.dropFirst(2).uppercased().map { $0 == "-" ? "_" : $0 }
@@ -50,7 +52,7 @@ struct FlagSpec: Sendable {
     }
   }
 
-  /// - Parameter label: that of a property wrapper, such as `_maxHead`.
+  /// - Parameter label: a property wrapper's label in a `Mirror`, such as `_maxHead`.
   private static func key(of label: String?) -> OptionKey {
     guard let key = OptionKey(rawValue: String((label ?? "").dropFirst())) else {
       preconditionFailure("OptionKey has no case for \(label ?? "")")
@@ -66,7 +68,7 @@ func suggestion(for name: String, among candidates: some Sequence<String>) -> St
   return "did you mean \(best)?"
 }
 
-/// A type from which the shape of a flag's value follows.
+/// A type that `Options` can declare. It determines the flag's `FlagSpec.Kind`.
 protocol Declarable {
   static var kind: FlagSpec.Kind { get }
   /// Equal values have equal texts.

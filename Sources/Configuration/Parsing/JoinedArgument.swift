@@ -1,7 +1,7 @@
 import Sys
 
-/// An argument that seems to hold several, as when `ExecStart=` has `${OPTS}`, which systemd does not
-/// split. That is only a guess, so it explains an error, and never causes one.
+/// An argument that seems to contain several arguments, as when `ExecStart=` has `${OPTS}`, which
+/// systemd does not split. This is only a guess, so it may explain an error but never causes one.
 struct JoinedArgument {
   /// The flag that the argument begins with or follows; nil if there is no known one.
   private let flag: String?
@@ -15,7 +15,8 @@ struct JoinedArgument {
     self.init(arguments)
   }
 
-  /// For arguments that cannot be parsed. There, `-S 127.0.0.1:8500` counts too.
+  /// For arguments that the parser has rejected. Here an option followed by any word counts as
+  /// joined too, such as `-S 127.0.0.1:8500`.
   init?(invalid arguments: ArraySlice<String>) {
     let words = Self.words(of: arguments.first ?? "")
     guard words.count > 1, Self.isOption(words[0]), !words[0].contains("=") else {
@@ -30,7 +31,7 @@ struct JoinedArgument {
     flag = Self.flag(in: firstWord)
   }
 
-  /// It quotes nothing but the flag, since the rest may hold a secret.
+  /// The message for the operator. It quotes only the flag, since the rest may hold a secret.
   var explanation: String {
     let cause =
       flag.map { "\($0): is in one argument with the words that follow it" }
@@ -39,8 +40,8 @@ struct JoinedArgument {
       + "instead of ${OPTS}"
   }
 
-  /// The same error, with the explanation in place of its message, which may quote a secret. The
-  /// guess may be wrong, so the error's own cause follows, where that has a fixed text.
+  /// Replaces the error's message, which may quote a secret, with `explanation`. The guess may be
+  /// wrong, so the error's own cause is appended if it has a fixed text.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
     explained.message = explanation
@@ -57,8 +58,9 @@ struct JoinedArgument {
     }
   }
 
-  /// Only if the first word alone is unknown too. With its later words, the parser knows neither
-  /// `-S -v` nor the abbreviation `--poll 7`.
+  /// The first word's option, if it is unknown even by itself; otherwise nil. The original error is
+  /// no proof: the parser also rejects valid options that are joined, such as `-S -v` or
+  /// `--poll 7`.
   private var unknownOption: String? {
     var words: ArraySlice = [firstWord]
     do {

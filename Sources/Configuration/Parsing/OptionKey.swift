@@ -34,7 +34,7 @@ package enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable 
   /// `--max-head` for `maxHead`.
   package var name: String { Self.names[self] ?? "CONSUL_HOST_PORT" }
 
-  /// By bytes, since Unicode's tables are slow to load at startup.
+  /// The long names. They are built from bytes, since Unicode's tables are slow to load at startup.
   private static let names = Dictionary(
     uniqueKeysWithValues: allCases.filter { $0 != .consulHostPort }.map { key in
       let bytes = key.rawValue.utf8.flatMap { byte in

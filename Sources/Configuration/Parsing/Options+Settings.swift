@@ -1,8 +1,8 @@
 import ArgumentParser
 
 extension Options {
-  /// The defaults of the declarations, which ArgumentParser reveals only by parsing. It parses once,
-  /// because in a debug build each parse validates all declarations many times.
+  /// The declared defaults, which ArgumentParser reveals only by parsing. They are cached, because
+  /// in a debug build each parse validates all declarations many times.
   private static let defaults = try? Options.parse([])
 
   /// Takes settings that have no errors, and adds a warning for each one that has no effect.
@@ -129,7 +129,7 @@ extension Options {
 }
 
 extension Setting {
-  /// The value as the type of its option, by which `Settings` has already validated it.
+  /// The value, converted to its option's type. `Settings` has already checked that it converts.
   fileprivate func typedValue<Value: OptionValue>() throws(CommandError) -> Value {
     guard let value, let typed = Value(argument: value) else { throw .rejectedOptions }
     return typed
@@ -137,7 +137,7 @@ extension Setting {
 }
 
 extension CommandError {
-  /// It quotes no value, since a value may be a secret.
+  /// An internal error. Its message quotes no value, since a value may be a secret.
   fileprivate static var rejectedOptions: CommandError {
     CommandError(exitCode: .usage, message: "internal error: valid options were rejected")
   }

@@ -6,7 +6,7 @@ enum Origin: Equatable {
   case variable(String)
   case file(String, line: Int)
 
-  /// Begins a message about a setting from here.
+  /// The prefix of a message about a setting with this origin.
   var prefix: String {
     switch self {
     case .commandLine: ""
@@ -25,7 +25,7 @@ package struct Setting: Equatable {
   package var isOff = false
   let origin: Origin
 
-  /// Validates a token. A list gives a setting for each item, and a counter one for each count.
+  /// Validates a token. A list gives one setting per item, and a counter of n gives n settings.
   static func parse(
     _ token: Token, from origin: Origin, in context: ValueContext
   ) throws(CommandError) -> [Setting] {
@@ -59,7 +59,7 @@ private struct WrittenValue {
   private let text: String
   let items: [String]
 
-  /// - Throws: that it is empty, or is not one line of text.
+  /// - Throws: if the value is empty, or is not one line of text.
   init(
     _ written: String, of flag: FlagSpec, as type: any OptionValue.Type, from origin: Origin,
     in context: ValueContext
@@ -67,7 +67,8 @@ private struct WrittenValue {
     key = flag.key
     let isLiteral = type.isLiteral(written, in: context)
     text = isLiteral ? written : trimmed(written)
-    // A variable has no other way than commas to hold several values.
+    // In a variable, commas separate items even if the type allows commas, since a variable cannot
+    // be repeated.
     let isVariable = if case .variable = origin { true } else { false }
     let keepsCommas = isLiteral || (type.mayContainCommas && !isVariable)
     if text.isEmpty || (!keepsCommas && listItems(text).isEmpty) {
@@ -78,7 +79,8 @@ private struct WrittenValue {
     let splitsWords =
       (isList || key == .consulHostPort) && !type.mayContainSpaces
       && leftoverSyntax(in: text) == nil
-    // Other lines may be a secret's, which a later error would quote.
+    // Allow line breaks only in a list of addresses. Any other multi-line value may be a secret,
+    // which a later error would quote.
     let hasOnlyAddresses =
       splitsWords && listItems(text).allSatisfy { $0.contains(where: ".:".contains) }
     let spaces: [UInt8] = hasOnlyAddresses ? [0x09, 0x0A, 0x0D] : [0x09]
@@ -88,7 +90,7 @@ private struct WrittenValue {
     items = isList ? listItems(text, splitsWords: splitsWords) : [text]
   }
 
-  /// Of a boolean flag, or of a counter.
+  /// The value of a counter, or 1 or 0 for a boolean.
   func count(isCounter: Bool) throws(CommandError) -> Int {
     if isCounter, let count = Count<0, 9>(argument: text) { return count.value }
     guard let boolean = Boolean(argument: text) else {
@@ -98,7 +100,8 @@ private struct WrittenValue {
   }
 
   func invalid(_ item: String, expected: String, hint: String?) -> CommandError {
-    // A comma in a password would split it into items that look harmless.
+    // With an `@`, pass the whole text to `quoted`, which hides passwords. A comma in a password
+    // would split it into items that look harmless.
     let shown = quoted(text.contains("@") ? text : item)
     let remedy = leftoverSyntax(in: text) ?? hint
     return .usage(key, "expected \(expected), got \(shown)" + (remedy.map { "; \($0)" } ?? ""))

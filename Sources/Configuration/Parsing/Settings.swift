@@ -8,7 +8,7 @@ package import TLS
 /// This is the only parser of options. Each value's type validates it, and `Options` then takes the
 /// values. ArgumentParser supplies only the defaults, the help and the completions.
 package struct Settings {
-  /// The only I/O of the merge.
+  /// The file access that parsing needs. There is no other I/O, so tests can replace it.
   struct Files {
     var read: (String) throws(CommandError) -> String = OptionsFile.read
     // access(2) only reads the C string, which lives for the call.
@@ -18,8 +18,8 @@ package struct Settings {
   /// The settings in effect, those from the environment first.
   package private(set) var all: [Setting] = []
   private(set) var errors: [CommandError] = []
-  /// An unknown or empty variable, or an invalid boolean one. It is a usage error even with
-  /// `--check-config`.
+  /// The error for an unknown or empty variable, or a boolean variable with an invalid value. It is
+  /// a usage error even with `--check-config`.
   private(set) var environmentError: CommandError?
   package private(set) var warnings: [String] = []
   package let environment: [String: String]
@@ -28,8 +28,8 @@ package struct Settings {
   private let files: Files
   let context: ValueContext
 
-  /// - Parameter workingDirectory: where the relative paths of input files begin, if these are the
-  ///   settings of another process.
+  /// - Parameter workingDirectory: for the settings of another process, the directory against which
+  ///   relative paths of input files are resolved.
   package init(arguments: [String], environment: [String: String], workingDirectory: String? = nil)
   {
     self.init(
@@ -63,13 +63,13 @@ package struct Settings {
     }
   }
 
-  /// The last setting of a flag, unless that turns it off.
+  /// The last setting of a flag; nil if the flag is unset or turned off.
   package subscript(key: OptionKey) -> Setting? { all.last { $0.key == key && !$0.isOff } }
 
   package var firstError: CommandError? { environmentError ?? errors.first }
 
-  /// A flag's values as its variable would have them: a boolean has `true` or `false`, and a counter
-  /// its count. Empty if it is not set.
+  /// A flag's values, spelled as in its environment variable: a boolean is `true` or `false`, and a
+  /// counter is its count. Empty if the flag is not set.
   package func values(of key: OptionKey) -> [String] {
     let settings = all.filter { $0.key == key }
     if settings.isEmpty { return [] }
@@ -81,7 +81,8 @@ package struct Settings {
     }
   }
 
-  /// Whether `--proxy-protocol` is on, before the settings are complete enough to be validated.
+  /// Whether `--proxy-protocol` is on. This works even for settings that are too incomplete to
+  /// validate.
   package var usesProxyProtocol: Bool {
     self[.proxyProtocol]?.value.map { Boolean(argument: $0)?.value != false } ?? false
   }
@@ -91,7 +92,8 @@ package struct Settings {
     values(of: .certWatch).last.flatMap { Boolean(argument: $0)?.value } ?? true
   }
 
-  /// TLS towards clients; nil without a certificate. Unlike `DaemonConfiguration`, this reads no file.
+  /// TLS towards clients; nil without a certificate. Unlike `DaemonConfiguration`, it reads no
+  /// file.
   package func tlsConfiguration() throws(CommandError) -> TLSConfiguration? {
     if let firstError { throw firstError }
     var settings = self
@@ -122,7 +124,8 @@ package struct Settings {
       + (self[.consulHostPort]?.value.map { ["--", $0] } ?? [])
   }
 
-  /// Adds the origin to an error that was found after the merge.
+  /// Adds the setting's origin to an error that was found after parsing, if that origin is
+  /// unambiguous.
   package func locate(_ found: CommandError) -> CommandError {
     let error = explainingJoinedArgument(found)
     let named = error.flags.flatMap { flag in all.filter { $0.key.name == flag } }
@@ -135,13 +138,13 @@ package struct Settings {
     return located
   }
 
-  /// For an error that was found after the merge: names several options in one argument as its cause.
+  /// Explains an error that was found after parsing, if a `JoinedArgument` may have caused it.
   package func explainingJoinedArgument(_ error: CommandError) -> CommandError {
     let inEffect = joined.filter { all.contains($0.setting) }
     if let own = inEffect.first(where: { error.flags.contains($0.setting.key.name) }) {
       return own.argument.explaining(error)
     }
-    // An option that is missing may be among the swallowed ones.
+    // The error may be about a missing option that a joined argument has swallowed.
     guard error.exitCode == .usage, let other = inEffect.first else { return error }
     var extended = error
     extended.message = "\(other.argument.explanation). As given, \(error.message)"
@@ -171,11 +174,11 @@ package struct Settings {
   }
 
   /// - Parameters:
-  ///   - arguments: those that were just added.
-  ///   - firstError: the index of their first error, if they have any.
+  ///   - arguments: the arguments that were just parsed.
+  ///   - firstError: the index in `errors` of their first error, if they have any.
   private mutating func noteIfJoined(_ arguments: ArraySlice<String>, errorsFrom firstError: Int) {
     guard firstError == errors.count else {
-      // An error in a line of a file is not the argument's.
+      // An error inside an `@FILE` says nothing about the argument that names the file.
       if case .file = errors[firstError].origin { return }
       guard let argument = JoinedArgument(invalid: arguments) else { return }
       errors[firstError] = argument.explaining(errors[firstError])
@@ -222,7 +225,7 @@ package struct Settings {
         add(from: .file(path, line: number)) { () throws(CommandError) in
           try OptionsFile.tokens(in: line)
         }
-        // This may be the wrong file altogether, and every line an error.
+        // Stop after ten errors. If this is the wrong file, every line may be an error.
         if errors.count >= 10 { break }
       }
     } catch {
@@ -240,7 +243,8 @@ package struct Settings {
     let given = all
     all = []
     for (name, value) in variables.sorted(by: <) {
-      // Both are errors: whoever set the variable believes that it protects something.
+      // An unknown or invalid variable is an error, and not a warning: whoever set it may believe
+      // that it protects something.
       guard let (_, flag) = flags.first(where: { $0.0 == name }) else {
         let isConsulAddress = name == FlagSpec.variablePrefix + OptionKey.consulHostPort.name
         let reason =

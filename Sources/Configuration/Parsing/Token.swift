@@ -1,7 +1,7 @@
 import Sys
 
-/// A flag with its value as written. This is the syntax of Python's argparse, which 0.2.0 used and
-/// ArgumentParser does not fully accept: `-SP8443`, `--poll 7`.
+/// A flag with its value as written. The syntax is that of argparse, which the Python
+/// vault-redirector 0.2.0 used. ArgumentParser does not accept all of it: `-SP8443`, `--poll 7`.
 struct Token {
   let flag: FlagSpec
   var value: String?
@@ -16,7 +16,8 @@ struct Token {
       try checkTyping(word)
       tokens = word.hasPrefix("--") ? [try long(word)] : try short(word)
     } catch {
-      // What follows an unknown option may be its value, and a secret.
+      // Drop the word after an unknown option, so that no error quotes it: it may be a secret
+      // value.
       if let next = words.first, !isOption(next) { words.removeFirst() }
       throw error
     }
@@ -26,7 +27,8 @@ struct Token {
     return tokens
   }
 
-  /// False for `-1` and `-----BEGIN`, so that their errors name the flag before them.
+  /// Whether a word looks like an option. `-1` and `-----BEGIN` count as values, so that their
+  /// errors name the flag before them.
   static func isOption(_ word: String) -> Bool {
     if word.prefix(2).contains(where: isTypographicDash) { return true }
     guard word.hasPrefix("-"), word != "-" else { return false }
@@ -41,7 +43,8 @@ struct Token {
       }
   }
 
-  /// Names what happened to an option on its way here. The value may be a secret, and is not shown.
+  /// Throws for a typographic dash, or for an option that shares one argument with its value. The
+  /// error omits the value, which may be a secret.
   private static func checkTyping(_ word: String) throws(CommandError) {
     let name = String(word.prefix { $0 != "=" && !$0.isWhitespace })
     if name.prefix(name.hasPrefix("-") && !name.hasPrefix("--") ? 2 : .max).contains(
@@ -58,7 +61,8 @@ struct Token {
 
   private func acceptsValue(_ next: String) -> Bool {
     if Self.isOption(next) { return false }
-    // A boolean may stand alone, and Consul's address always has a colon.
+    // A boolean's value is optional, so it must not swallow Consul's address, which always has a
+    // colon.
     return switch flag.kind {
     case .counter: false
     case .boolean: Boolean(argument: next) != nil
@@ -81,7 +85,8 @@ struct Token {
   }
 
   private static func short(_ word: String) throws(CommandError) -> [Token] {
-    // Go's style, as in `vault`. Otherwise `-cert-path=x` would be `-c ert-path=x`.
+    // Catch a long option with one dash, as the `vault` CLI takes it. Otherwise `-cert-path=x`
+    // would mean `-c ert-path=x`.
     let name = String(word.prefix { $0 != "=" })
     if FlagSpec.all["-" + name] != nil {
       throw .usage(name, "a long option needs two dashes: write -\(name)")

@@ -9,9 +9,9 @@ protocol OptionValue: ExpressibleByArgument, Declarable, Sendable {
   static var expected: String { get }
   /// What the flag means without a value; nil if it needs one.
   static var implicitValue: String? { get }
-  /// If not, white space separates the items of a list.
+  /// Whether a value may contain spaces. If not, white space separates the items of a list.
   static var mayContainSpaces: Bool { get }
-  /// If so, commas separate the items of a list only in a variable.
+  /// Whether a value may contain commas. If so, commas separate list items only in a variable.
   static var mayContainCommas: Bool { get }
 
   /// Whether `text` is one value exactly as it stands, which must be neither trimmed nor split.
@@ -44,13 +44,14 @@ extension OptionValue {
 struct ValueContext {
   /// systemd's `CREDENTIALS_DIRECTORY`.
   let credentialsDirectory: String?
-  /// That of another process whose settings these are. Nil leaves relative paths as they are.
+  /// The working directory, if these are another process's settings. Nil leaves relative paths as
+  /// they are.
   let workingDirectory: String?
   let fileExists: (_ path: String) -> Bool
 
   func isFile(_ path: String) -> Bool { fileExists(resolve(path)) }
 
-  /// The path by which this process reaches that file.
+  /// Resolves a relative path against `workingDirectory`.
   func resolve(_ path: String) -> String {
     guard let workingDirectory, !path.hasPrefix("/") else { return path }
     return workingDirectory + (workingDirectory.hasSuffix("/") ? "" : "/") + path

@@ -66,7 +66,7 @@ extension TimeSpan {
     guard let seconds = Double(argument) ?? sum(argument, units: units),
       (Double(leastMilliseconds) / 1000...86_400).contains(seconds)
     else { return nil }
-    // Zero often means "off" or "no limit", so nothing else may be rounded to it.
+    // Round a positive value up to at least 1 ms, because zero often means "off" or "no limit".
     value = .milliseconds(max(seconds > 0 ? 1 : 0, Int64((seconds * 1000).rounded())))
   }
 }
@@ -76,7 +76,8 @@ typealias TimeLimit = TimeSpan<50>
 /// A duration that can be zero.
 typealias Delay = TimeSpan<0>
 
-/// Helm prints numbers from a million up in Go's exponent form, `1.048576e+06`.
+/// Parses an integer, also in Go's exponent form, `1.048576e+06`, in which Helm prints numbers from
+/// a million up.
 private func integer(_ text: String) -> Int? {
   Int(text)
     ?? (text.utf8.contains(UInt8(ascii: "+")) ? Double(text).flatMap { Int(exactly: $0) } : nil)

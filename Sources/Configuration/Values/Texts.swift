@@ -1,7 +1,7 @@
 import ArgumentParser
 import Sys
 
-/// Text that the module which uses it validates.
+/// Any text. The module that uses the value validates it.
 extension String: OptionValue {
   static let valueName = "name"
   static let expected = "text"
@@ -17,10 +17,10 @@ struct InputFile: OptionValue {
 
   init(argument: String) { path = argument }
 
-  /// The name of a file that exists may contain commas too.
+  /// The path of an existing file is taken literally, even if it contains commas.
   static func isLiteral(_ text: String, in context: ValueContext) -> Bool { context.isFile(text) }
 
-  /// The path of `cred:NAME`; see `LoadCredential=` in systemd.exec(5).
+  /// Resolves a path, or `cred:NAME`; see `LoadCredential=` in systemd.exec(5).
   static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
     throws(CommandError) -> String
   {
@@ -73,7 +73,7 @@ struct OpenSSLList: OptionValue {
   let value: String
 
   init?(argument: String) {
-    // OpenSSL's error for an unknown name quotes the value.
+    // Refuse what looks like a key, because OpenSSL's error for an unknown name would quote it.
     if looksLikeKey(argument) { return nil }
     value = listItems(argument, splitsWords: false).joined(separator: ":")
   }

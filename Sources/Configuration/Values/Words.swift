@@ -19,7 +19,7 @@ struct Word<Value: CaseIterable & RawRepresentable<String> & Sendable>: Choice {
 
 extension Word {
   init?(argument: String) {
-    // `off` has all the spellings of false.
+    // Any spelling of false, such as `no` or `0`, means `off`.
     let word = Boolean(argument: argument)?.value == false ? "off" : argument.lowercased()
     guard let value = Value(rawValue: word) else { return nil }
     self.value = value

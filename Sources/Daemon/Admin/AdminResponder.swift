@@ -29,13 +29,13 @@ final class AdminResponder: PeerAwareResponder {
 
   /// - Parameters:
   ///   - sources: nil for the health listener, which may be public.
-  ///   - address: what it is bound to. Only a loopback listener accepts drain requests.
+  ///   - address: the listener's address. Only a loopback listener accepts drain requests.
   ///   - health: serves requests for the health path, and no others.
   init(_ sources: Sources?, at address: SocketAddress, health: RedirectResponder) {
     self.sources = sources
     self.address = address
     self.health = health
-    // Three times the size of about 400 samples with about 100 bytes each.
+    // 128 KiB is three times the size of the metrics: about 400 samples of 100 bytes.
     responseBytesMax = sources == nil ? health.responseBytesMax : 128 << 10
   }
 
@@ -104,8 +104,8 @@ final class AdminResponder: PeerAwareResponder {
     }
   }
 
-  /// A web page can point a name of its own at a loopback address, and the browser would then let
-  /// it read the response.
+  /// Whether a request to a loopback listener names a foreign host. A web page can point its own
+  /// DNS name at a loopback address, and the browser would then let the page read the response.
   private func isDNSRebinding(host: String) -> Bool {
     guard address.isLoopback, address.family != .unix else { return false }
     // An IPv6 address has colons, and ends with a bracket.
@@ -121,17 +121,18 @@ final class AdminResponder: PeerAwareResponder {
     return values.map { text(bytes, $0) }.joined(separator: ",")
   }
 
-  /// Strings are slow, so this is truncated: no path, host or `Accept` that matters is longer.
+  /// The first 512 bytes, as a string. Strings are slow, and no relevant path, host or `Accept` is
+  /// longer.
   private func text(_ bytes: Span<UInt8>, _ range: Range<Int>) -> String {
     String(decoding: range.prefix(512).map { bytes[$0] }, as: UTF8.self)
   }
 
-  /// Nil if the request may change something.
+  /// The error response to a drain or pause request; nil if the request may proceed.
   private func refusal(ofCommand head: RequestHead, _ bytes: Span<UInt8>) -> Response? {
     guard head.method == .post else {
       return .error(405, "only POST is allowed", fields: "Allow: POST\r\n")
     }
-    // A browser sends this field for a page, which can be anybody's (Fetch, §3.2).
+    // Browsers add `Origin` to a web page's POST (Fetch, §3.2). No web page may drain or pause.
     guard head.field("origin", in: bytes) == nil else {
       return .error(403, "requests with an Origin header are forbidden")
     }
@@ -161,7 +162,7 @@ final class AdminResponder: PeerAwareResponder {
     }
   }
 
-  /// Probes look only at the status; the text is for people.
+  /// The response to `/livez` or `/readyz`. Machines read only the status; the text is for people.
   private func probe(_ isOK: Bool, _ text: String) -> Response {
     Response(
       status: isOK ? 200 : 503, contentType: "text/plain; charset=utf-8",
@@ -185,7 +186,8 @@ final class AdminResponder: PeerAwareResponder {
   }
 
   private static let done = Response(status: 200, body: Array("{}\n".utf8))
-  /// `vault-redirector-pause` reads `holds`. The warning is for a person.
+  /// The response to a pause with `--hold 0`. `vault-redirector-pause` reads `holds`, and the
+  /// warning is for people.
   private static let nobodyIsHeld = Response(
     status: 200,
     body: Array((#"{"holds":false,"warnings":["nobody is held: --hold is 0"]}"# + "\n").utf8))

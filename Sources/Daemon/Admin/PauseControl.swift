@@ -35,7 +35,8 @@ final class PauseControl: Sendable {
   }
 
   func start(by peer: SocketAddress) -> Pause.Result {
-    // After a freeze, this request can come before the timer. It must not join a pause that is over.
+    // If the process was frozen, the timer may not have ended an overdue pause yet. End that pause
+    // first, or this request would join it.
     expire()
     let result = cell.pause()
     guard result == .started else { return result }

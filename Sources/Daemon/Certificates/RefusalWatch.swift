@@ -2,8 +2,8 @@ import Handover
 import Sys
 import Telemetry
 
-/// Reads the `Refusals` that root's commands leave, and logs each once. The file is in memory, so the
-/// main thread can read it.
+/// Reads the refusals file, and logs each line once. The file is in `/run`, which is in memory, so
+/// reading it does not block the main thread.
 struct RefusalWatch {
   private static let interval = Duration.seconds(10)
 

@@ -5,11 +5,12 @@ import Sys
 import TLS
 import Telemetry
 
-/// Keeps all TLS files up to date, on its own thread named `credentials`: reloads the listeners'
-/// files, rotates ticket keys, and warns before anything expires, including the client certificates
-/// and CAs for Consul and the nodes. It also reports each of their files that has become
-/// unusable. Loading a long CRL takes seconds and a file system can hang, so on the main thread this
-/// would delay signals.
+/// Keeps all TLS files up to date. It reloads the listeners' files, rotates ticket keys, and warns
+/// before anything expires. It also checks the files for Consul and the nodes, and reports those
+/// that expire or become unusable.
+///
+/// It runs on its own thread, `credentials`. Loading a long CRL takes seconds and a file system can
+/// hang, which on the main thread would delay signals.
 ///
 /// It polls the files when inotify reports a change, and again every 400 ms until they settle. It
 /// also polls every 10 seconds, because some file systems report no changes.
@@ -18,14 +19,15 @@ import Telemetry
 final class TLSReloader: @unchecked Sendable {
   private static let wakeupToken: UInt64 = 1
   private static let directoriesToken: UInt64 = 2
-  /// The longest wait of the thread. A replaced CRL is freed in the first iteration in which no
-  /// worker uses it.
+  /// The longest sleep of the thread. Each iteration frees the replaced CRLs that no worker uses
+  /// any more.
   private static let waitMax = Duration.seconds(1)
   private static let settleTime = Duration.milliseconds(400)
   private static let pollInterval = Duration.seconds(10)
-  /// For expiries, and for the files for Consul and the nodes.
+  /// How often to check expiry dates, and the files for Consul and the nodes.
   private static let checkInterval = Duration.seconds(30)
-  /// A ticket key file should be replaced daily, the lifetime of a ticket; this is twice that.
+  /// The age at which a ticket key file causes a warning. It should be replaced daily, since a
+  /// ticket lasts a day.
   private static let ticketKeyAgeSecondsMax: Int64 = 48 * 3600
 
   /// The context for new connections; nil without a TLS listener.
@@ -133,7 +135,7 @@ final class TLSReloader: @unchecked Sendable {
   // MARK: The thread
 
   private func run(_ poller: Poller) {
-    // Startup has left freed memory behind.
+    // Return the memory that startup has freed to the system.
     MemoryLimit.returnFreeMemory()
     while true {
       heartbeat.beat()
@@ -157,8 +159,8 @@ final class TLSReloader: @unchecked Sendable {
           wakeup.clear()
         } else {
           directoryWatch?.clear()
-          // While files settle, the next poll is due soon anyway. An immediate one could find them
-          // as the last one did, and load a half-finished replacement.
+          // While files settle, wait for the scheduled poll. An immediate poll could see no change
+          // since the last poll, take the files for settled, and load a half-finished replacement.
           if watch?.isSettling == false { nextPoll = .now() }
         }
       }
@@ -238,7 +240,8 @@ final class TLSReloader: @unchecked Sendable {
   /// Logs each warning once, and again after a reload. While the log is off, warnings wait for the
   /// first check after it is turned on. The admin listener shows them regardless.
   private func warn() {
-    // These change without a reload too, as certificates become valid and expire.
+    // Warnings and rejections change even without a reload, as certificates become valid and
+    // expire.
     let warnings = contexts?.load().warnings(at: WallClock.now()).filter { !$0.isExpiry } ?? []
     let rejections = contexts?.load().rejections(at: WallClock.now()) ?? []
     let expiring = contexts?.load().expiring
@@ -282,7 +285,8 @@ final class TLSReloader: @unchecked Sendable {
     loggedOutboundFaults = faults
   }
 
-  /// Anybody who obtains a key of the file can decrypt the sessions that were resumed with it.
+  /// Warns if the ticket key file is old. Anybody who obtains one of its keys can decrypt the
+  /// sessions that were resumed with that key.
   private func logStaleTicketKeys() {
     let oldest = WallClock.now() - Self.ticketKeyAgeSecondsMax
     let stale = watch?.ticketKeysModified.flatMap { $0 < oldest ? $0 : nil }

@@ -8,15 +8,18 @@ struct TLSStatus: Sendable {
   /// The maximum number of certificates of each role, and of CRLs, in the metrics. A file can have
   /// hundreds of CAs; those that expire first are exported.
   private static let samplesMax = 32
-  /// The length of a response is limited, and those of a name and of a serial number are not.
+  /// Labels are clipped to this length. Names and serial numbers are unbounded, but a response is
+  /// not.
   private static let labelBytesMax = 96
 
   /// The certificates and CRLs of the TLS listeners; nil without one.
   var listener: [Expiring]?
-  /// The client certificates for Consul and the nodes, and for each the CA that expires last. There is
-  /// no CA for the system's, with skipped verification, without probes, if every `--vault-addr` or
-  /// `--vault-seed` is `http://`, or for Consul without TLS. A replaced file is noticed within a
-  /// minute, or at once on SIGHUP.
+  /// The client certificates for Consul and the nodes, and for each of the two the CA that expires
+  /// last. A replaced file is noticed within a minute, or at once on SIGHUP.
+  ///
+  /// No CA is listed where the system's CAs are used, verification is skipped, or TLS is not used:
+  /// without probes, with `http://` in every `--vault-addr` or `--vault-seed`, or with plain
+  /// Consul.
   var outbound: [Expiring] = []
   /// Warnings about the files in effect, without expiries.
   var warnings: [TLSWarning] = []
@@ -24,13 +27,14 @@ struct TLSStatus: Sendable {
   /// When the ticket key file was last written, in Unix time; nil without one.
   var ticketKeysModified: Int64?
   var ticketRotations = 0
-  /// The number of `Refusals`; nil until there has been one.
+  /// The number of lines in the refusals file; nil until that file has had a line.
   var refusedSources: Int?
   /// The unusable files for Consul or the nodes.
   var outboundFaults: [FileFault] = [] { didSet { noteFileProblems() } }
   /// The thread that reads all files hangs.
   var isStuck = false { didSet { noteFileProblems() } }
-  /// Their gauge must then go back to 0, and not vanish.
+  /// Once true, the failures gauge stays in the metrics, so that it returns to 0 instead of
+  /// vanishing.
   private(set) var hasHadFileProblems = false
   private(set) var successes = 0
   private(set) var failures = 0
@@ -39,7 +43,7 @@ struct TLSStatus: Sendable {
 
   var expiring: [Expiring] { (listener ?? []) + outbound }
 
-  /// If so, a file's old content is in effect.
+  /// Whether the last reload failed, so that a file's old content is still in effect.
   var hasFailedReload: Bool { consecutiveFailures > 0 }
 
   /// For the status page, and for `systemctl status`.
@@ -57,7 +61,8 @@ struct TLSStatus: Sendable {
     if !fileProblems.isEmpty { hasHadFileProblems = true }
   }
 
-  /// - Parameter isRequested: by SIGHUP, whose sender also expects set-up's sources to be served.
+  /// - Parameter isRequested: whether SIGHUP caused the reload. Its sender expects changed source
+  ///   files to be served, so such a reload counts as failed while a sync has rejected one.
   mutating func countReload(failed: Bool, isRequested: Bool = false) {
     consecutiveFailures = failed ? consecutiveFailures + 1 : 0
     if failed || (isRequested && refusedSources ?? 0 > 0) {
@@ -158,8 +163,9 @@ struct TLSStatus: Sendable {
 
   private typealias Labels = [(name: String, value: String)]
 
-  /// Selects the entries that have labels, those that expire first. Of entries with the same
-  /// labels, only one is selected, because Prometheus accepts no sample twice in a scrape.
+  /// Selects the `samplesMax` entries that expire first, skipping those for which `labels` is nil.
+  /// Of entries with equal labels, only one is selected, because Prometheus rejects duplicate
+  /// samples.
   private static func first(
     _ expiring: [Expiring], _ labels: (Expiring) -> Labels?
   ) -> [(Expiring, Labels)] {

@@ -5,8 +5,8 @@ import Telemetry
 /// Replaces the keys of session tickets every 12 hours. With `--ticket-key-state` they are also in
 /// a file, from which the next process loads them.
 ///
-/// No problem with the file stops the start or a rotation: clients only make full
-/// handshakes after a restart. One line is logged, and the file is tried again every minute.
+/// A problem with the file stops neither startup nor a rotation. It only costs clients a full
+/// handshake after a restart. One line is logged, and the file is tried again every minute.
 struct TicketKeyRotation {
   private static let retryTime: Duration = .seconds(60)
 
@@ -16,14 +16,15 @@ struct TicketKeyRotation {
   private let log: Log
   private let logWriter: LogWriter
   private var nextRotation: MonotonicTime
-  /// When to write the file; nil if it has the keys of the ring, or if there is to be none.
+  /// When to write the file; nil if the file is up to date, or none is configured.
   private var nextWrite: MonotonicTime?
-  /// Why the keys that were in the file are not used; nil when it was logged.
+  /// Why the file's keys could not be loaded. It is cleared after the first attempt to write the
+  /// file.
   private var loadError: TLSError?
   /// Why the file could not be written at the last attempt, if that was logged.
   private var writeError: TLSError?
 
-  /// Loads the keys of the file at `path`, or creates the first one.
+  /// Loads the keys from the file at `path`, or else generates a first key.
   ///
   /// - Throws: `.library` if OpenSSL has no random bytes.
   init(path: String?, log: Log, logWriter: LogWriter) throws(TLSError) {
@@ -92,7 +93,7 @@ struct TicketKeyRotation {
           --ticket-key-state: \(error): fix this, or clients make full handshakes after a restart
           """)
       }
-      // While the log is off, nobody sees the line, so it comes again.
+      // Do not remember the error while the log is off, so that the next attempt logs it again.
       writeError = logWriter.isEnabled ? error : nil
     }
     loadError = nil

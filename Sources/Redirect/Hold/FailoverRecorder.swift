@@ -3,7 +3,7 @@ package import Sys
 /// What one failover has cost the clients of both ports.
 package struct FailoverReport: Equatable, Sendable {
   package let from: ActiveNode
-  /// The same node, if it has come back.
+  /// The new target. It equals `from` if that node has come back.
   package let to: ActiveNode
   /// From the pause, the suspicion or the loss of `from`, until `to` became the target.
   package let gap: Duration
@@ -30,18 +30,20 @@ package struct HoldTally: Equatable, Sendable {
   package mutating func countRefusal() { refused += 1 }
 }
 
-/// Follows the destination, and makes a report of each failover. A suspicion or a pause that ends
-/// with the same node still active is no failover. But one that follows an expired pause closely
-/// began with that pause.
+/// Observes the destination, and makes a report of each failover. A failover's *gap* is the time
+/// during which clients could not go straight to a node.
+///
+/// A suspicion or a pause that ends with the same node still active is no failover. If a failover
+/// closely follows an expired pause, its gap counts from the start of that pause.
 struct FailoverRecorder {
-  /// A client is counted when its hold ends, which is shortly after the gap.
+  /// How long a report waits for its counts. Held clients are counted shortly after the gap ends.
   static let settleTime = Duration.seconds(1)
 
   var tally = HoldTally()
   private var lastNode: ActiveNode?
   private var gapStart: MonotonicTime?
   private var isNodeLost = false
-  /// The gap that a pause began, and until when a new one continues it.
+  /// The start of an expired pause's gap. A new gap that begins before `until` continues that gap.
   private var expiredPause: (gapStart: MonotonicTime, until: MonotonicTime)?
   /// The last failover, while its clients are still being counted.
   private var settling: FailoverReport?
@@ -62,7 +64,7 @@ struct FailoverRecorder {
     isNodeLost = false
   }
 
-  /// Call it before `observe` gets the destination without the pause.
+  /// Call this when a pause expires, before passing the resulting destination to `observe`.
   mutating func notePauseExpired(at deadline: MonotonicTime) {
     expiredPause = gapStart.map { ($0, deadline + Pause.timeMax) }
   }
@@ -86,7 +88,7 @@ struct FailoverRecorder {
   private mutating func finishReport() {
     guard var report = settling else { return }
     report.clients = tally
-    // Nodes can flap faster than anybody wants to read about it.
+    // Keep only the newest reports, because nodes can flap.
     finished = finished.suffix(ActiveNodeSnapshot.changesMax - 1) + [report]
     settling = nil
     tally = HoldTally()

@@ -4,13 +4,13 @@ import Sys
 package struct Pause: Sendable {
   package enum Result: Equatable, Sendable {
     case started
-    /// It is not extended.
+    /// The running pause is not extended.
     case alreadyPaused
     case tooSoon
     case noActiveNode
   }
 
-  /// A step-down can succeed and still leave the node active.
+  /// The longest pause. A step-down can succeed and still leave the node active.
   static let timeMax = Duration.seconds(5)
 
   private var startedAt: MonotonicTime?
@@ -26,9 +26,9 @@ package struct Pause: Sendable {
     return .started
   }
 
-  /// The next pause has to wait for as long as this one has lasted, so that repeated calls hold
-  /// clients for half of the time at most. A pause never counts for longer than `timeMax`, however
-  /// late a frozen process ends it.
+  /// Ends the pause, and refuses the next one for as long as this one lasted. Repeated calls thus
+  /// hold clients for at most half of the time. A pause counts as at most `timeMax`, even if the
+  /// process was frozen and ends it late.
   mutating func end(now: MonotonicTime) {
     guard let start = startedAt else { return }
     let end = min(now, start + Self.timeMax)
