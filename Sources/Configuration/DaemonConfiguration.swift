@@ -110,7 +110,8 @@ package struct DaemonConfiguration {
 
   package var environment: [String: String] { settings.environment }
 
-  /// Whether systemd owns all client sockets, so that clients wait in the kernel during a restart.
+  /// Whether systemd owns every `public` socket, so that its clients wait in the kernel during a
+  /// restart. The passthrough port does not count.
   package var hasActivatedClientPorts: Bool {
     endpoints.allSatisfy { endpoint in
       if case .activated = endpoint.source { true } else { endpoint.name != .public }

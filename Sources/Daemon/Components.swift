@@ -67,8 +67,8 @@ final class Components {
       discoverySettings.saved = SavedState.read(path, or: discoverySettings.saved, log: log)
     }
 
-    // Block the signals only now, so that SIGTERM ends the process at once if reading a file takes
-    // long. No thread has started yet, so every thread inherits the blocked signals.
+    // Block SIGTERM and SIGINT only now, so that they end the process at once if reading a file
+    // takes long. No thread has started yet, so every thread inherits the blocked signals.
     do {
       signals = try SignalReader(Supervisor.handledSignals)
     } catch {

@@ -7,7 +7,8 @@ struct QuickRestart {
   let hasPassthroughPort: Bool
   let hasActivatedClientPorts: Bool
 
-  /// Why the process must drain although it has a permit; nil if it may restart quickly.
+  /// Why the process must drain although it has a permit; nil if its settings allow a quick
+  /// restart.
   func drainReason(despite permit: RestartPermit) -> DrainReason? {
     if permit != .verifiedBySetup, permit != .settings(digest: settingsDigest) {
       return .changedSettings

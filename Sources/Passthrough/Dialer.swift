@@ -7,11 +7,11 @@ import Telemetry
 
 /// Gets one client a connection to the active node, and holds the client while none is possible.
 ///
-/// It tries the addresses of the `Route`: first the address at which the node is probed, or else
-/// the addresses of the target's name, and then the IP address registered in Consul.
-/// `--allow-target` must permit each address, or the name that it was resolved from. Our own
-/// listeners are left out. A client goes to a suspect node only once its hold has expired, or if no
-/// more clients can be held.
+/// It tries the addresses of the `Route`, usually beginning with the one that worked last. A route
+/// lists the addresses at which the node is probed, or else those of the target's name. The IP
+/// address registered in Consul follows. `--allow-target` must permit each address, or the name
+/// that it was resolved from. Our own listeners are left out. A client goes to a suspect node only
+/// once its hold has expired, or if no more clients can be held.
 struct Dialer {
   enum Progress {
     case connecting, held

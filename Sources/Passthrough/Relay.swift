@@ -4,8 +4,8 @@ import Redirect
 import Serving
 import Sys
 
-/// One client's connection, and its connection to the node. A relay changes only its own state.
-/// `RelayLoop` then reads `interest(of:)` and `deadline`, and updates the poller and the timers.
+/// One client's connection, and its connection to the node. A relay does not update the poller or
+/// the timers itself. `RelayLoop` does that, from `interest(of:)` and `deadline`.
 ///
 /// A relay is a *duplicate* while too many others with the same first bytes await a response; see
 /// `RelayState.awaitingResponse`. It is *retired* when a failover or a stop ends it.
@@ -57,8 +57,8 @@ final class Relay {
   private var since: MonotonicTime
   /// The node, as discovery lists it.
   private var target: RedirectTarget?
-  /// The relay's key in `RelayState.awaitingResponse`; nil once the node responds or the relay is
-  /// held.
+  /// The relay's key in `RelayState.awaitingResponse`; nil for plain HTTP, and once the node
+  /// responds or the relay is held.
   private var fingerprint: Int?
   private var hasClientPermit = false
 

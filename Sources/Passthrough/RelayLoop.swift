@@ -137,7 +137,7 @@ package final class RelayLoop: ConnectionSink {
   }
 
   /// Runs `body` on a relay, and then updates the poller, the deadline and the gauges from the
-  /// relay's state. Every call into a relay goes through here.
+  /// relay's state. Every change to a relay must go through here.
   private func with(_ slot: Int, _ body: (Relay) -> Void) {
     guard let (relay, counted) = relays[slot] else { return }
     body(relay)

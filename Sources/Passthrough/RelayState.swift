@@ -14,7 +14,8 @@ final class RelayState: Sendable {
   /// such connections, and this limit ends the chain.
   ///
   /// Plain HTTP has no fingerprint, so only the connection limit bounds its chain. If we send a
-  /// PROXY header, no chain forms: the first connection that returns is closed.
+  /// PROXY header, the first connection that returns is refused, unless it comes from an address in
+  /// `--proxy-protocol-from`.
   let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
   let lastGood = Mutex<(address: SocketAddress, route: Route?)?>(nil)

@@ -90,13 +90,13 @@ final class Streams {
     return nil
   }
 
-  /// Passes the client's FIN on, but avoids being the first to send a FIN to the node. That would
-  /// keep a local port in TIME_WAIT for a minute, and a client that connects for each request would
-  /// use up the ports.
+  /// Passes the client's FIN on, but tries not to close before the node. Sending the first FIN
+  /// would keep a local port in TIME_WAIT for a minute, and a client that connects for each request
+  /// would use up the ports.
   ///
   /// If the node has sent last and nothing is in transit, the node gets a reset, which loses any
-  /// rest of the response. Otherwise a TLS client's FIN is delayed, so that the node can close
-  /// first.
+  /// rest of the response. Otherwise, if the node has sent anything over TLS, the FIN is delayed so
+  /// that the node can close first. In all other cases the FIN is sent at once.
   private func handleClientFIN() -> End? {
     let isDrained = !isBlocked && node.socket.unreadBytes == 0 && node.socket.isFlushed
     if activity.lastSender == .node, isDrained {
@@ -169,9 +169,9 @@ final class Streams {
     return interest
   }
 
-  /// Sends the remaining bytes to the client, and discards the client's input. Returns nil while
-  /// the kernel has unsent bytes, since input that arrived after a close would make the kernel drop
-  /// them.
+  /// Sends the remaining bytes to the client, and discards the client's input. Returns nil until
+  /// the kernel has sent those bytes, or has taken them and the client has ended its input. If
+  /// input arrived after a close, the kernel would drop the unsent bytes.
   func flush() -> End? {
     let (failure, hasEnded) = transfer(from: .node, isBroken: false)
     if let failure { return .reset(by: failure == .source ? .node : .client) }

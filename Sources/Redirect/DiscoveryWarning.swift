@@ -4,7 +4,8 @@ package enum DiscoveryWarning: Equatable, Sendable {
   case otherClusters([String])
   /// The names of one cluster's active nodes, other than the target.
   case otherActiveNodes([String])
-  /// With seeds: only the target responds, so no other node could name its successor.
+  /// With seeds: no other seed or past leader of this cluster responds, so nothing could name the
+  /// target's successor.
   case lastKnownNode
   /// With Consul and probes: the target is still active, although Consul no longer lists it.
   case activeNodeDeregistered

@@ -136,8 +136,8 @@ extension StatusReport {
       // `expiryProblems` already reports these two causes.
       if [.leafValidity, .intermediateValidity].contains(rejection.cause) { return nil }
       let text = "\(rejection.warning)".clipped(to: 400) + "; \(rejection.remedy)"
-      // Only warn if the system's CAs no longer verify the chain. A renewal may accept such a
-      // chain, because this host may just lack a new public root.
+      // A chain that the system's CAs no longer verify is a warning, not an alarm. `PairDecision`
+      // may accept such a chain, because this host may just lack a new public root.
       return rejection.cause == .lostSystemTrust ? .warning(text) : .alarm(text)
     }
   }

@@ -15,8 +15,8 @@ struct JoinedArgument {
     self.init(arguments)
   }
 
-  /// For arguments that the parser has rejected. Here an option followed by any word counts as
-  /// joined too, such as `-S 127.0.0.1:8500`.
+  /// For arguments that the parser has rejected. Here an option without `=` that is followed by any
+  /// word counts as joined too, such as `-S 127.0.0.1:8500`.
   init?(invalid arguments: ArraySlice<String>) {
     let words = Self.words(of: arguments.first ?? "")
     guard words.count > 1, Self.isOption(words[0]), !words[0].contains("=") else {

@@ -25,7 +25,7 @@ package struct Setting: Equatable {
   package var isOff = false
   let origin: Origin
 
-  /// Validates a token. A list gives one setting per item, and a counter of n gives n settings.
+  /// Validates a token. A list gives one setting per item, and a counter of n > 0 gives n settings.
   static func parse(
     _ token: Token, from origin: Origin, in context: ValueContext
   ) throws(CommandError) -> [Setting] {

@@ -18,8 +18,8 @@ package struct Settings {
   /// The settings in effect, those from the environment first.
   package private(set) var all: [Setting] = []
   private(set) var errors: [CommandError] = []
-  /// The error for an unknown or empty variable, or a boolean variable with an invalid value. It is
-  /// a usage error even with `--check-config`.
+  /// The error for an unknown or empty variable, or for an invalid boolean or counter in a
+  /// variable. It is a usage error even with `--check-config`.
   private(set) var environmentError: CommandError?
   package private(set) var warnings: [String] = []
   package let environment: [String: String]

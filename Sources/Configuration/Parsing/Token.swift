@@ -43,8 +43,8 @@ struct Token {
       }
   }
 
-  /// Throws for a typographic dash, or for an option that shares one argument with its value. The
-  /// error omits the value, which may be a secret.
+  /// Throws for a typographic dash, or for a long option and a space in one argument, as in
+  /// `"--port 80"`. The error omits the value, which may be a secret.
   private static func checkTyping(_ word: String) throws(CommandError) {
     let name = String(word.prefix { $0 != "=" && !$0.isWhitespace })
     if name.prefix(name.hasPrefix("-") && !name.hasPrefix("--") ? 2 : .max).contains(
