@@ -7,7 +7,7 @@ package struct ClientSetting: Sendable {
 
   /// The flag that overrides the variables; nil if there is none.
   package var flag: OptionKey?
-  /// The first one that is set wins.
+  /// The setting's variables. The first that is set wins.
   package let variables: [String]
   fileprivate let use: Use
   /// Another setting's variable. While that variable is set, this setting is ignored.
@@ -22,8 +22,8 @@ package struct ClientSetting: Sendable {
       ClientSetting(variables: ["BAO_" + $0, "VAULT_" + $0], use: .probes)
     }
     return consul + vault + [
-      // The token is a setting of its own, and not a spelling of the token file. An admin's own
-      // token, left in a shell, must not replace the file.
+      // The token and the token file are separate settings. If they were one, an admin's own token,
+      // left in a shell, could replace the configured file.
       ClientSetting(
         variables: ["CONSUL_HTTP_TOKEN"], use: .consul, unless: "CONSUL_HTTP_TOKEN_FILE"),
       ClientSetting(variables: AuthoritySource.consulVariables, use: .consul),
@@ -41,7 +41,7 @@ package struct ClientSetting: Sendable {
 extension DaemonConfiguration {
   package static let secretVariables = ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"]
 
-  /// Every such variable that the daemon can read.
+  /// Every Consul or Vault CLI variable that the daemon can read.
   package static let clientVariableNames = ClientSetting.all.flatMap(\.variables)
 
   /// The variables that are in effect.

@@ -73,7 +73,7 @@ package enum Command {
     }
   }
 
-  /// Vault's TLS settings, which discovery itself reads only if it probes.
+  /// Reads the TLS settings towards Vault for `--diagnose`. Discovery reads them only if it probes.
   private static func vaultSecurity(
     _ options: Options, _ configuration: DaemonConfiguration
   ) throws(CommandError) -> OutboundSecurity {

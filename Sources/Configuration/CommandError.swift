@@ -20,9 +20,9 @@ package struct CommandError: Error, Equatable, CustomStringConvertible {
   /// The list item that the error is about. It may be a secret, so it serves only to find `origin`.
   let value: String?
   var origin: Origin?
-  /// Nil for most errors.
+  /// The kind of the error; nil if no `Cause` fits, as for most errors.
   var cause: Cause?
-  /// Whether settings do not fit together, so that one of them may have to go.
+  /// Whether settings conflict, so that the operator may have to remove one.
   package private(set) var isConflict = false
   /// The short help, for someone who has evidently not configured anything yet.
   package internal(set) var usage: String?

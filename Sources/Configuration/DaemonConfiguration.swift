@@ -41,7 +41,7 @@ package struct DaemonConfiguration {
   package let logFormat: LogLine.Format
   package let isLogDisabled: Bool
 
-  /// - Throws: the first error, with the variable or the line that it is in.
+  /// - Throws: the first error, prefixed with the variable or the `@FILE` line that caused it.
   package init(_ settings: Settings) throws(CommandError) {
     if let error = settings.firstError { throw error }
     var settings = settings

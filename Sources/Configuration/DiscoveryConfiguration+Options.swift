@@ -24,8 +24,8 @@ extension DiscoveryConfiguration {
       }
       let urls = try probes.nodeURLs(
         urls, option: option, redirect: options.redirect, environment: environment)
-      // With seeds, the leader's scheme is not known yet, so discovery checks for a downgrade
-      // later.
+      // With seeds, the leader's scheme is not known yet, so `requiresHTTPS` tells discovery to
+      // reject an http leader later.
       let isTLS = !options.tls.certPath.isEmpty && !options.redirect.allowDowngrade
       let requiresHTTPS = urls.template == nil && (options.redirect.https || isTLS)
       source = probes.vaultSeed.isEmpty ? .nodes(urls) : .seeds(urls, requiresHTTPS: requiresHTTPS)
@@ -56,7 +56,7 @@ extension DiscoveryConfiguration {
 extension Settings {
   /// A digest of the options that decide which nodes are found, and by which URLs. A state file
   /// that was saved with other options could lead to another cluster. The digest, a 64-bit FNV-1a,
-  /// is part of that stored format.
+  /// is part of the state file's format.
   func discoveryDigest(_ options: Options, _ environment: Environment) -> String {
     let flags: [OptionKey] = [
       .consulHostPort, .vaultAddr, .vaultSeed, .service, .datacenter,

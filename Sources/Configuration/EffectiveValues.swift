@@ -19,8 +19,8 @@ extension Settings {
 }
 
 extension DaemonConfiguration {
-  /// Whether setting `variable` to `value` is known to change nothing. This configuration must lack
-  /// the variable.
+  /// Whether setting `variable` to `value` is known to change nothing. Call this on a configuration
+  /// in which the variable is not set.
   package func isDefault(_ value: String, of variable: String) -> Bool {
     guard let isOn = try? Environment([variable: value]).flag(variable) else { return false }
     switch variable {

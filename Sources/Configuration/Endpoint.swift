@@ -18,7 +18,7 @@ package struct Endpoint {
   package let name: Name
   package let address: SocketAddress
   package let source: Source
-  /// The options that configure it; none for an activated socket.
+  /// The options that configure this endpoint; none for an activated socket.
   package let flags: [String]
 
   /// The path or abstract name of a Unix socket that this process creates.

@@ -39,17 +39,18 @@ package struct HostCheck {
       case .activated: break
       case .unix(let path): try path.check()
       case .address: try endpoint.address.checkBindable()
-      // Every host has IPv4.
+      // Check only IPv4, since a host may lack IPv6.
       case .dualStack: try SocketAddress(ipv4: 0, port: endpoint.address.port).checkBindable()
       }
     } catch {
       let failure = endpoint.cannotListen(error)
       switch (error.code, endpoint.source) {
-      // The service may run as another user, and systemd creates its directory at startup.
+      // Only a warning: the service may run as another user, and systemd creates the socket's
+      // directory at startup.
       case (EACCES, .unix), (ENOENT, .unix):
         warnings.append(failure.message)
         refusedEndpoints.append((endpoint.name, failure))
-      // The port may belong to the running service.
+      // A busy port is no error: it may belong to the running service.
       case (EADDRINUSE, .address), (EADDRINUSE, .dualStack): break
       case (EACCES, _):
         warnings.append(failure.message + ": a service needs CAP_NET_BIND_SERVICE for this port")

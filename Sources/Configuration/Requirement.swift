@@ -1,8 +1,8 @@
 import Sys
 import TLS
 
-/// A condition without which some options have no effect. Setting one of them anyway is a warning,
-/// or an error if the operator would be relying on a protection that is not there.
+/// A condition without which some options have no effect. Setting such an option anyway is a
+/// warning, or an error if the operator would be relying on a protection that is not there.
 struct Requirement {
   let isMet: Bool
   /// Completes "has no effect …".
@@ -90,7 +90,7 @@ struct Requirement {
       Requirement(
         isMet: tls.ticketKeyFile == nil, otherwise: "with --ticket-key-file",
         warns: [.ticketKeyState]),
-      // A security level in the list, as in `@SECLEVEL=3`, applies to TLS 1.3 as well.
+      // `--tls-ciphers` affects TLS 1.3 only if it has a security level, such as `@SECLEVEL=3`.
       Requirement(
         isMet: tls.policy.minimumVersion == .tls12 || tls.policy.ciphers.contains("@"),
         otherwise: "with --tls-policy modern or --tls-min 1.3", warns: [.tlsCiphers]),

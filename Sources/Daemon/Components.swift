@@ -26,7 +26,7 @@ final class Components {
   let signals: SignalReader
   let logWriter: LogWriter
   let log: Log
-  /// For the lines about the start and the stop that are logged at every level.
+  /// The log for lines about the start and the stop, which appear even without `--verbose`.
   let lifecycleLog: Log
   let cell: ActiveNodeCell
   let processHealth = Published(ProcessHealth(since: .now()))
@@ -59,8 +59,8 @@ final class Components {
     pauses = PauseControl(cell: cell, hold: configuration.hold, log: log, metrics: metrics)
     credentials = try TLSReloader(configuration, log: log, logWriter: logWriter, metrics: metrics)
     tlsStatus = credentials?.status ?? Published(TLSStatus())
-    // Export the TLS status even without a reloader: a sync may reject the source file of Consul's
-    // token, and the metrics must show that.
+    // Export the TLS status even without a `TLSReloader`: a sync may reject the source file of
+    // Consul's token, and the metrics must show that.
     if credentials == nil { metrics.register { [tlsStatus] in tlsStatus.load().families } }
     var discoverySettings = configuration.discovery
     if let path = configuration.stateFile {

@@ -112,7 +112,7 @@ extension DaemonConfiguration {
         do {
           return try bind(endpoint.address, isDualStack: true)
         } catch {
-          // A host without IPv6.
+          // On a host without IPv6, fall back to IPv4.
           guard error.code == EAFNOSUPPORT || error.code == EADDRNOTAVAIL else { throw error }
           return try bind(SocketAddress(ipv4: 0, port: endpoint.address.port))
         }

@@ -4,9 +4,10 @@ import Sys
 /// have closed, and whenever the process has grown by a quarter. Otherwise each worker's arena
 /// stays at its peak size, and each worker may at some time have held all connections.
 struct MemoryTrim {
-  /// Smaller changes leave too little memory to return. `connectionsMin` handshakes must use less
-  /// memory than `growthMin`. Otherwise, after a trim in the middle of a burst, the rest of the
-  /// burst could trigger neither rule, and its memory would stay with malloc.
+  /// The fewest closed connections, and the least growth, that cause a trim. Below these, there is
+  /// too little memory to return. `connectionsMin` handshakes must use less memory than
+  /// `growthMin`. Otherwise the part of a burst that follows a trim could miss both thresholds, and
+  /// malloc would keep its memory.
   private static let connectionsMin = 64
   private static let growthMin: UInt64 = 8 << 20
 

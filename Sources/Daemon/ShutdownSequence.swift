@@ -13,13 +13,13 @@ import Sys
 ///
 /// `preparingRestart` and `finishingRelays` are skipped if they have nothing to do.
 ///
-/// The decision to restart quickly is made after `preparingRestart`, which is therefore no part of
-/// the stop. A stop cannot turn back into a drain. If the stop began earlier, a failover during the
-/// preparation would give held requests 503, and a pause would be forgotten.
+/// The process commits to a quick restart only after `preparingRestart`, so that it can still drain
+/// instead. A stop cannot turn back into a drain. If the preparation were part of the stop, a
+/// failover during it would give held requests 503, and a pause would be forgotten.
 ///
 /// Relays are not handed to the next process. With systemd's descriptor store, a host with a
-/// passthrough port would restart in under 2 s. But that needs about 600 lines and a stored format,
-/// and lets a relay outlive the settings that admitted it.
+/// passthrough port would restart in under 2 s. But that would need about 600 lines and a stored
+/// format, and would let a relay outlive the settings that admitted it.
 struct ShutdownSequence {
   /// For this long before a quick restart, each response closes its connection. The connections
   /// that remain for the stop to close have then been idle for this long, so clients check them
@@ -43,7 +43,7 @@ struct ShutdownSequence {
     var drainReason: DrainReason?
   }
 
-  /// What the first SIGTERM or SIGINT begins.
+  /// The stage that the first SIGTERM or SIGINT begins. Without a restart permit, that is a drain.
   ///
   /// - Parameter hasConnections: whether a client port has an open connection.
   func first(
@@ -60,8 +60,8 @@ struct ShutdownSequence {
     if hasTarget, hasConnections {
       return Step(stage: .preparingRestart(until: now + Self.preparationTime, drainStart: nil))
     }
-    // The permit means that the next process can find a target. If this process has none, end its
-    // holds, which would be in vain.
+    // The permit means that the next process can find a target. If this process has no target, it
+    // ends its holds: its held requests would wait in vain.
     return Step(stage: .restarting(schedule(from: now), keepsHolds: hasTarget))
   }
 
@@ -71,7 +71,7 @@ struct ShutdownSequence {
     return Self.preparationTime + drainDelay + timeout
   }
 
-  /// Nil if time alone does not end this stage.
+  /// When the stage ends; nil if time alone does not end it.
   func end(of stage: Lifecycle.Stage, open: OpenPorts) -> MonotonicTime? {
     switch stage {
     case .draining(let since, isFinal: true): since + drainDelay
@@ -83,7 +83,7 @@ struct ShutdownSequence {
     }
   }
 
-  /// Nil while the stage lasts.
+  /// The step that follows `stage`; nil while that stage lasts.
   func next(
     after stage: Lifecycle.Stage, open: OpenPorts, destination: Destination, now: MonotonicTime
   ) -> Step? {

@@ -12,7 +12,7 @@ final class StateFile: Sendable {
   private let path: String
   private let log: Log
   private let wakeup: Wakeup
-  /// Nil until discovery has run.
+  /// The state to write; nil until discovery has run.
   private let latest = Mutex<SavedState?>(nil)
   private let isStopping = Atomic(false)
   private let thread = Mutex<NamedThread?>(nil)
@@ -76,8 +76,8 @@ final class StateFile: Sendable {
       guard let old, old.hasFormerTarget(comparedTo: state) else {
         return Failure(reason: "\(error)")
       }
-      // The file still names a former target, so erase that in place. Otherwise a restart while the
-      // member source is down would send clients to that node.
+      // The file cannot be replaced and still names a former target, so overwrite it in place.
+      // Otherwise a restart while the member source is down would send clients to that node.
       let isRemoved = overwrite(with: state.withoutTarget.json) || overwrite(with: [])
       return Failure(reason: "\(error)", keepsFormerTarget: !isRemoved)
     }

@@ -14,8 +14,8 @@ final class SystemdNotifier {
   private let manager: ServiceManager
   private let log: Log
   private var hasFailed = false
-  /// State changes that could not be sent yet. Without them, systemd could kill a process that is
-  /// serving clients.
+  /// State changes that could not be sent yet. They are retried, or systemd could kill a process
+  /// that is serving clients.
   private var pending: [[String]] = []
   private var isStopping = false
   /// The last status, without the number of connections.

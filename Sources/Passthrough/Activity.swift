@@ -1,7 +1,7 @@
 import Sys
 
-/// All that a relay knows about its traffic: when bytes last moved, who sent them, and whether the
-/// stream is TLS. It cannot see where a request or a response ends.
+/// Everything that a relay knows about its traffic: when bytes last moved, who sent them, and
+/// whether the stream is TLS. It cannot see where a request or a response ends.
 ///
 /// So a relay can look quiet during a call, in three cases:
 /// - a response with silent gaps, such as that of `vault monitor`;
@@ -11,10 +11,11 @@ import Sys
 /// A stop may close such a relay and still exit with 0, and a full port may evict it.
 struct Activity {
   /// For this long after connecting, a node's TLS bytes do not count as a response. They may be its
-  /// handshake, or a session ticket or HTTP/2 SETTINGS, which can follow the first request.
+  /// handshake, a session ticket or HTTP/2 SETTINGS. The last two can arrive after the client's
+  /// first request.
   static let setupTime = Duration.seconds(1)
-  /// A TLS client's bytes this soon after the node's may be an HTTP/2 acknowledgement, to which the
-  /// node never responds.
+  /// If a TLS client sends within this time after the node, the relay still counts as quiet. The
+  /// bytes may be an HTTP/2 acknowledgement, to which the node never responds.
   static let acknowledgementTime = Duration.milliseconds(250)
 
   let isTLS: Bool

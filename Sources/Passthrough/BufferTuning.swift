@@ -22,7 +22,7 @@ struct BufferTuning {
   private var periodEnd = MonotonicTime.zero
   private var periodBytes = 0
 
-  /// When to call `update` although nothing moves.
+  /// When to call `update` even without traffic; nil if there is no need.
   var deadline: MonotonicTime? { mode == .autotuned ? periodEnd : nil }
 
   /// - Returns: the new mode, if it has changed. After `.fixed`, call `charge`.

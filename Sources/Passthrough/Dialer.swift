@@ -5,7 +5,8 @@ import Serving
 import Sys
 import Telemetry
 
-/// Gets one client a connection to the active node, and holds the client while none is possible.
+/// Connects to the active node for one client, and holds the client while no connection is
+/// possible.
 ///
 /// It tries the addresses of the `Route`, usually beginning with the one that worked last. A route
 /// lists the addresses at which the node is probed, or else those of the target's name. The IP
@@ -65,8 +66,8 @@ struct Dialer {
     let last = context.shared.lastGood.withLock { $0 }
     // If discovery has reordered the addresses, start again with the first.
     var lastGood = last?.route == context.routes.route ? last?.address : nil
-    // Loopback stays the last resort, even if it worked last: the node would take each client for a
-    // local one.
+    // Loopback stays the last resort, even if it worked last: over loopback, the node would treat
+    // every client as local.
     if lastGood?.isLoopback == true, untried.first?.isLoopback == false { lastGood = nil }
     guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
       let isHeld = wait()

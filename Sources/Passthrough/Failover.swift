@@ -21,8 +21,8 @@ struct Failover: Equatable {
   /// When the relay closes in any case; nil until there is a successor.
   private(set) var end: MonotonicTime?
 
-  /// Nil unless the node has a successor, is known to be inactive, or was so earlier. A missing
-  /// registration or an overdue probe proves nothing.
+  /// Returns nil while the node may still be active: it has no successor, is not known to be
+  /// inactive, and `earlier` is nil. A missing registration or an overdue probe proves nothing.
   ///
   /// - Parameters:
   ///   - state: nil if discovery no longer lists the node.

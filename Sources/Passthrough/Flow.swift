@@ -27,8 +27,8 @@ struct Flow {
 
   mutating func finish() { state = .finished }
 
-  /// Relays what has arrived. The poller reports the source again if more is left.
-  /// The caller passes the end of the stream on.
+  /// Relays what has arrived. The poller reports the source socket again if more is left. At the
+  /// end of the stream, the caller must shut down the destination.
   ///
   /// - Parameter isBroken: the source was reset, so its end of stream counts as a failure.
   mutating func pump(

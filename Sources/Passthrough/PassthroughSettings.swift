@@ -17,7 +17,7 @@ package struct PassthroughSettings: Sendable {
   package var proxyHeaderTimeout = Duration.seconds(3)
   /// How long to wait for the client's first byte.
   package var handshakeTimeout = Duration.seconds(10)
-  /// Long enough for one lost SYN.
+  /// The timeout for connecting to one address. It allows for one lost SYN.
   package var connectTimeout = Duration.seconds(3)
   package var hold = HoldPolicy.standard
   package var idleTimeout = Duration.seconds(3600)

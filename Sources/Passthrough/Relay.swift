@@ -38,7 +38,7 @@ final class Relay {
   private(set) var phase = Phase.proxyHeader
   let client: RelaySocket
   let peerAddress: SocketAddress
-  /// From the PROXY header, if there is one.
+  /// The client's address from the PROXY header, or else `peerAddress`.
   private(set) var clientAddress: SocketAddress
   let openedAt: MonotonicTime
   /// Why the client was refused, if the `RelayEnd` does not say enough; otherwise nil.
@@ -47,7 +47,7 @@ final class Relay {
   private let context: RelayContext
   private var headerReader = ProxyHeaderReader()
   private var dialer: Dialer
-  /// Nil until the node has accepted.
+  /// The two byte streams; nil until the node has accepted the connection.
   private var streams: Streams?
   private var retirement = Retirement()
   private var isTLS = false
@@ -86,7 +86,7 @@ final class Relay {
     return node.socket.unreadBytes > 0
   }
 
-  /// Nil once it is closed.
+  /// The relay's state in the metrics; nil once the relay is closed.
   var countedState: RelayCounts.State? {
     switch phase {
     case .proxyHeader, .firstByte, .duplicate, .connecting: .connecting

@@ -27,7 +27,7 @@ enum RelayEnd: String, CaseIterable, Sendable {
   case holdLimit = "hold_limit"
   case addressLimit = "address_limit"
   case proxyHeader = "proxy_header"
-  /// Retired, because its node is no longer the active one.
+  /// Closed, because its node is no longer the active one.
   case nodeChanged = "node_changed"
   /// Closed by a stop while it was quiet.
   case shutdown
@@ -45,7 +45,7 @@ enum RelayEnd: String, CaseIterable, Sendable {
   }
 }
 
-/// The counters of one loop. It writes them, and any thread may read them.
+/// The counters of one loop. That loop writes them, and any thread may read them.
 final class RelayCounts: Sendable {
   enum Event: CaseIterable { case accepted, held, connectFailed, bytesToNode, bytesToClient }
   enum State: String, CaseIterable { case connecting, held, relaying }

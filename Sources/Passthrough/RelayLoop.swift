@@ -15,7 +15,8 @@ package final class RelayLoop: ConnectionSink {
   private let poller: Poller
   private let acceptor: Acceptor
   private let deadlines: DeadlineQueue
-  /// By slot. A slot is reused only in a later iteration, so no event reaches the wrong connection.
+  /// The relays, indexed by connection slot. A slot is reused only in a later iteration, so no
+  /// event reaches the wrong connection.
   private var relays: [(relay: Relay, state: RelayCounts.State?)?] = []
   private var freeSlots: [Int] = []
   private var closedSlots: [Int] = []
@@ -40,7 +41,7 @@ package final class RelayLoop: ConnectionSink {
 
   package var now: MonotonicTime { context.now }
 
-  /// It has been stopped, and its last connection is closed.
+  /// Whether the loop has stopped accepting, and its last relay is closed.
   package var isFinished: Bool { acceptor.isStopped && relays.count == freeSlots.count }
 
   func run() throws(SystemError) {
@@ -98,14 +99,15 @@ package final class RelayLoop: ConnectionSink {
     guard context.stop == nil else { return }
     context.stop = schedule
     // systemd's socket keeps new clients waiting for the next process, so accepting can end early.
-    // A socket that this process has bound would refuse them, so it accepts until the last second.
+    // With this process's own socket they would be refused, so keep accepting until the stop's last
+    // second.
     let keepsBacklog = group.sockets.allSatisfy(\.isSocketActivated)
     acceptor.stop(at: keepsBacklog ? schedule.acceptEnd : schedule.lastSecond)
     for slot in relays.indices { with(slot) { $0.beginStop() } }
   }
 
-  /// Stops accepting once no relay is open. Until then, the next process cannot start, so new
-  /// clients would wait in the backlog for nothing.
+  /// Stops accepting once no relay is open. Stopping sooner would make new clients wait in the
+  /// backlog for nothing, since the next process cannot start while a relay is open.
   private func stopAcceptingIfDrained() {
     let shared = context.shared
     if !shared.hasDrained.load(ordering: .acquiring) {

@@ -30,8 +30,8 @@ struct Retirement {
     pause = Self.shortestPause + roundTripTime * 2
   }
 
-  /// Whether the client's bytes are no longer forwarded, because the relay only waits for the end
-  /// of its last response. A request that is kept back is safe to retry.
+  /// Whether to stop forwarding the client's bytes, because the relay will close after the current
+  /// response. The client can safely retry a request that never reached the node.
   func withholdsRequests(_ activity: Activity, now: MonotonicTime) -> Bool {
     if failover != nil { return activity.hasNodeResponded }
     guard let stop else { return false }

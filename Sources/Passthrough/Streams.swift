@@ -4,7 +4,8 @@ import Telemetry
 
 /// The two byte streams of a relay that has reached its node, and how their ends are passed on.
 ///
-/// It is a class because its loop reads it several times for each event, which would copy a struct.
+/// It is a class because `RelayLoop` reads it several times for each event, and each read would
+/// copy a struct.
 final class Streams {
   /// How the client or the node has ended a relay.
   enum End {
@@ -39,7 +40,7 @@ final class Streams {
   /// A close at this point would cut off one of the streams.
   var isUnfinished: Bool { isBlocked || toNode.state != toClient.state }
 
-  /// The earlier of `limit` and the time at which to call `pump` although nothing moves.
+  /// When to call `pump` even without traffic, or `limit` if that is earlier.
   func deadline(before limit: MonotonicTime) -> MonotonicTime {
     var earliest = limit
     if let delayedFIN { earliest = min(earliest, delayedFIN) }
@@ -71,8 +72,8 @@ final class Streams {
   func pump(from side: Relay.Side, isBroken: Bool) -> End? {
     let (failure, hasEnded) = transfer(from: side, isBroken: isBroken)
     if isBroken || failure == .source {
-      // A client that has closed its socket answers the node's close_notify with a reset. After a
-      // delayed FIN, that reset counts as an orderly end.
+      // A client that has closed its socket answers the node's close_notify with a reset. So if the
+      // client has already sent its FIN (`delayedFIN`), the reset counts as an orderly end.
       guard side == .client, delayedFIN != nil else { return .reset(by: side) }
       node.socket.resetOnClose()
       return .orderly

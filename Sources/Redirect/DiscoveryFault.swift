@@ -1,11 +1,11 @@
-/// Why discovery finds no target. Commands decide by this value, and never search a message, which
-/// may be reworded.
+/// Why discovery finds no target. Commands test this value instead of a message's text, which may
+/// be reworded.
 package enum DiscoveryFault: Sendable {
   /// Consul has refused the token, or its ACLs may hide all nodes from a caller without a token.
   case consulToken
   /// This process may not open Consul's Unix socket.
   case consulSocketDenied
-  /// Consul's address is probably Vault's.
+  /// The address given for Consul probably leads to Vault.
   case notConsul
   /// The seeds and their leader use http, and clients would come over https.
   case downgrade
@@ -19,7 +19,7 @@ package enum DiscoveryFault: Sendable {
   case probeTimedOut
   /// No CAs are configured, and this host lacks the system's.
   case noCABundle
-  /// A node's certificate lacks the name that its probe has verified.
+  /// A node's certificate lacks the name that the probe expects.
   case nameNotInCertificate
   /// A certificate in the chain of a node or of Consul has expired.
   case expiredCertificate

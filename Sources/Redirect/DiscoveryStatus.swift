@@ -20,7 +20,7 @@ package struct DiscoveryStatus: Equatable, Sendable {
 
   package var source: Source
   package var state: State
-  /// When the source last responded.
+  /// When the member source last responded.
   package var lastSuccess: Moment?
   /// When the member source, or the target itself, last confirmed the published state.
   package var lastKnown: Moment?

@@ -3,10 +3,10 @@
 package enum NodeExclusion: Equatable, Sendable {
   /// The node lacks this tag of `--require-tag`, and would not gain it by becoming the leader.
   case missingTag(String)
-  /// It is outside `--allow-target`, is our own listener, or has no usable address.
+  /// The node is outside `--allow-target`, is our own listener, or has no usable address.
   case address(reason: String, fault: DiscoveryFault?)
   case otherCluster(reason: String)
-  /// Without probes: it lacks the check with this ID, which marks the leader.
+  /// Without probes: the node lacks the Consul check with this ID, which marks the leader.
   case missingCheck(String)
   /// Without probes: Vault has registered other nodes in Consul, but not this node, so Vault would
   /// not tag it as active.

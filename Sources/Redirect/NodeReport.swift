@@ -4,11 +4,11 @@ package struct NodeReport: Equatable, Sendable {
   /// `host:port`, or empty if the node has no usable address.
   package let address: String
   package let state: NodeState
-  /// The rejection reason; nil for the target, and for any other eligible node.
+  /// Why the node may not be the target; nil for an eligible node, including the target.
   package let reason: String?
-  /// The reason as a value, for commands; nil for most reasons.
+  /// `reason` as a value that commands can test; nil for most reasons.
   package let fault: DiscoveryFault?
-  /// Nil unless it is known that the node would get no client as the leader.
+  /// Why the node would get no clients even as the leader; nil if no such reason is known.
   package let exclusion: NodeExclusion?
   /// The node's leaf, and the CA in its chain that expires first. Empty if they are unknown, and
   /// for a seed, an unresponsive node or a node of another cluster.
@@ -28,6 +28,6 @@ package struct NodeReport: Equatable, Sendable {
     self.certificates = certificates
   }
 
-  /// The Unix time after which its chain no longer verifies.
+  /// The Unix time after which the node's chain no longer verifies.
   package var certificateNotAfter: Int64? { certificates.map(\.notAfter).min() }
 }

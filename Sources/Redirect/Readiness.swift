@@ -38,8 +38,9 @@ package struct Readiness: Sendable {
     }
     let status = snapshot.status
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
-      // Rare responses are fine if the last response confirmed the node. A response that withdrew
-      // the node also counts: it confirms that no node is active.
+      // A working member source may respond rarely, so an old confirmation is not stale if it came
+      // from the last response. A response that withdrew the node also counts: it confirms that no
+      // node is active.
       let lastResponse = status.lastSuccess?.monotonic ?? last
       let isUnconfirmed = snapshot.node != nil && lastResponse > last
       isStale =
@@ -50,8 +51,8 @@ package struct Readiness: Sendable {
     }
   }
 
-  /// Whether discovery knows that no node is active. It does not know that while the member source
-  /// is silent, an excluded node is active, or a node's state is in doubt.
+  /// Whether discovery knows that no node is active. False while the member source does not
+  /// respond, an excluded node is active, or a node's state is in doubt.
   package var knowsNone: Bool {
     let doubtful: [NodeState] = [
       .active, .untrusted, .unauthorized, .rateLimited, .unreachable, .unexpected, .unknown,
@@ -60,7 +61,7 @@ package struct Readiness: Sendable {
       && !snapshot.status.nodes.contains { doubtful.contains($0.state) }
   }
 
-  /// Whether health is 200, and not 503.
+  /// Whether the health check passes.
   package var isReady: Bool { (snapshot.node != nil || isInGrace) && !isStale && !isDraining }
 
   /// The state in a few words, such as `no Vault node is active`.

@@ -78,7 +78,8 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
     }
   }
 
-  /// aiohttp's `User-Agent` reads `Python/3.11 aiohttp/3.9.1`.
+  /// Whether the client drops a streamed body at a redirect. aiohttp's `User-Agent` is like
+  /// `Python/3.11 aiohttp/3.9.1`.
   private static func losesStreams(_ head: RequestHead, _ bytes: Span<UInt8>) -> Bool {
     guard let agent = head.field("user-agent", in: bytes) else { return false }
     if bytes.hasPrefix(agent, "Python/") {
@@ -122,7 +123,7 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
         || bytes.hasPrefix(agent, "Vault Proxy API Proxy/")
     else { return false }
     let text = String(decoding: agent.prefix(256).map { bytes[$0] }, as: UTF8.self)
-    // A token is renewed even without its body, which has only the advisory `increment`.
+    // Allow a token renewal. It works without its body, which has only the advisory `increment`.
     if bytes.hasSuffix(head.target.path, "/auth/token/renew-self") { return false }
     // Allow the lease renewals of the agent's own cache, which work. Their User-Agent names no
     // caller. Check the path too, because a real caller need not send a User-Agent.

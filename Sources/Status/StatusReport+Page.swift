@@ -65,7 +65,8 @@ extension StatusReport {
       snapshot.status.isVerified
       ? ""
       : "<br>\n<small>This address is not verified: see --verify-target and --diagnose.</small>"
-    // The first node may have been active long before this process saw it, so show no time for it.
+    // Show no start time for the first active node, which may have been active long before this
+    // process started.
     let isFirst = snapshot.previous == nil && snapshot.changes.count <= 1
     let tenure: HTML =
       isFirst

@@ -16,7 +16,7 @@ extension StatusReport {
 
   struct Problem: Equatable {
     let severity: Severity
-    /// A sentence without a full stop.
+    /// The problem as a sentence, without a full stop.
     let text: String
 
     static func warning(_ text: String) -> Problem { Problem(severity: .warning, text: text) }

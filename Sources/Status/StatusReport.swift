@@ -37,7 +37,7 @@ package struct StatusReport: Sendable {
   let readiness: Readiness
   let process: ProcessHealth
   let unsafeRedirects: [UnsafeRedirectTally]
-  /// Deduplicated, and sorted by expiry.
+  /// The certificates and CRLs, without duplicates and sorted by expiry.
   private let expiring: [Expiring]
   /// Hosts that more than one node uses.
   private let sharedHosts: Set<String>

@@ -33,7 +33,7 @@ struct LimitOptions: ParsableArguments {
   @Option("Maximum size of a request body; a larger one closes the connection.")
   var maxBody = ByteSize<0, 0>(value: Int(defaults.bodyBytesMax))
 
-  /// Sets all but the number of connections, which `ConnectionBudget` derives from the others.
+  /// Sets every limit except the number of connections, which `ConnectionBudget` calculates later.
   func apply(to limits: inout FrontendLimits) {
     if let backlog { limits.capacity.backlog = Int32(clamping: backlog.value) }
     limits.capacity.connectionsPerClient = maxConnectionsPerIp.value

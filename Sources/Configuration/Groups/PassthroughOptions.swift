@@ -35,7 +35,7 @@ extension PassthroughSettings {
     logsConnections = options.logging.accessLog.value
   }
 
-  /// For `--check-config`.
+  /// The passthrough port's line in the output of `--check-config`.
   func summary(at endpoints: [Endpoint]) -> String {
     let addresses = endpoints.filter { $0.name == .passthrough }.map(\.address.description)
     return "passthrough: \(addresses.joined(separator: ", ")), "

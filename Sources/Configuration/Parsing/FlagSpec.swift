@@ -71,7 +71,7 @@ func suggestion(for name: String, among candidates: some Sequence<String>) -> St
 /// A type that `Options` can declare. It determines the flag's `FlagSpec.Kind`.
 protocol Declarable {
   static var kind: FlagSpec.Kind { get }
-  /// Equal values have equal texts.
+  /// The value as normalised texts, for comparisons: equal values have equal texts.
   var canonicalTexts: [String] { get }
 }
 

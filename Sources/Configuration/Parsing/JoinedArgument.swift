@@ -58,9 +58,8 @@ struct JoinedArgument {
     }
   }
 
-  /// The first word's option, if it is unknown even by itself; otherwise nil. The original error is
-  /// no proof: the parser also rejects valid options that are joined, such as `-S -v` or
-  /// `--poll 7`.
+  /// Parses the first word alone, and returns its option's name if that is unknown. The error for
+  /// the whole argument could mislead: the parser also calls `"-S -v"` and `"--poll 7"` unknown.
   private var unknownOption: String? {
     var words: ArraySlice = [firstWord]
     do {

@@ -19,8 +19,8 @@ enum OptionsFile {
         "@\(redacted(path)): is binary, or UTF-16 without a byte order mark; save it as UTF-8")
   }
 
-  /// Parses one line. Errors do not quote it: the operator may have named a wrong file, with
-  /// secrets.
+  /// Parses one line. Errors do not quote the line, in case the operator has named a file of
+  /// secrets by mistake.
   static func tokens(in line: Substring) throws(CommandError) -> [Token] {
     func invalid(_ reason: String) -> CommandError { .init(exitCode: .usage, message: reason) }
     guard var words = shellWords(in: line)?[...] else { throw invalid("unterminated quote") }

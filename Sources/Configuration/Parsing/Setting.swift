@@ -67,8 +67,8 @@ private struct WrittenValue {
     key = flag.key
     let isLiteral = type.isLiteral(written, in: context)
     text = isLiteral ? written : trimmed(written)
-    // In a variable, commas separate items even if the type allows commas, since a variable cannot
-    // be repeated.
+    // A variable cannot be repeated like a flag. So in a variable, commas separate items even if
+    // the type allows commas in a value.
     let isVariable = if case .variable = origin { true } else { false }
     let keepsCommas = isLiteral || (type.mayContainCommas && !isVariable)
     if text.isEmpty || (!keepsCommas && listItems(text).isEmpty) {
@@ -100,8 +100,8 @@ private struct WrittenValue {
   }
 
   func invalid(_ item: String, expected: String, hint: String?) -> CommandError {
-    // With an `@`, pass the whole text to `quoted`, which hides passwords. A comma in a password
-    // would split it into items that look harmless.
+    // A text with `@` may be a URL with a password. `quoted` hides the password, but needs the
+    // whole text: if the password has a comma, one item could be a part of it without the `@`.
     let shown = quoted(text.contains("@") ? text : item)
     let remedy = leftoverSyntax(in: text) ?? hint
     return .usage(key, "expected \(expected), got \(shown)" + (remedy.map { "; \($0)" } ?? ""))

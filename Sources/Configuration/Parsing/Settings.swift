@@ -233,7 +233,7 @@ package struct Settings {
     }
   }
 
-  /// Adds the variables of the flags that are not given otherwise.
+  /// Adds the settings from `VAULT_REDIRECTOR_*` variables, except those that a flag overrides.
   private mutating func addVariables() {
     let variables = environment.filter { name, value in
       name.hasPrefix(FlagSpec.variablePrefix) && !isKubernetesServiceLink(name, value)
@@ -274,8 +274,9 @@ package struct Settings {
   }
 }
 
-/// Kubernetes sets such variables for a Service whose name begins with vault-redirector:
-/// `…_SERVICE_HOST`, `…_SERVICE_PORT_HTTPS`, `…_PORT=tcp://10.0.0.1:8080`, `…_PORT_443_TCP_ADDR`.
+/// Whether Kubernetes has set this variable, as it does for a Service whose name begins with
+/// vault-redirector: `…_SERVICE_HOST`, `…_SERVICE_PORT_HTTPS`, `…_PORT=tcp://10.0.0.1:8080`,
+/// `…_PORT_443_TCP_ADDR`.
 private func isKubernetesServiceLink(_ name: String, _ value: String) -> Bool {
   let protocols: [Substring] = ["TCP", "UDP", "SCTP"]
   let words = name.split(separator: "_", omittingEmptySubsequences: false)

@@ -6,8 +6,8 @@ struct Token {
   let flag: FlagSpec
   var value: String?
 
-  /// Removes one option with its value, or Consul's address, from the front of `words`. A cluster
-  /// of letters gives several tokens.
+  /// Removes one option with its value, or Consul's address, from the front of `words`. Combined
+  /// short flags, such as `-Sv`, give several tokens.
   static func removeFirst(from words: inout ArraySlice<String>) throws(CommandError) -> [Token] {
     guard let word = words.popFirst() else { return [] }
     guard isOption(word) else { return [Token(flag: .consulAddress, value: word)] }
@@ -43,7 +43,7 @@ struct Token {
       }
   }
 
-  /// Throws for a typographic dash, or for a long option and a space in one argument, as in
+  /// Throws for a typographic dash, or for a space right after a long option's name, as in
   /// `"--port 80"`. The error omits the value, which may be a secret.
   private static func checkTyping(_ word: String) throws(CommandError) {
     let name = String(word.prefix { $0 != "=" && !$0.isWhitespace })
@@ -75,7 +75,8 @@ struct Token {
   private static func long(_ word: String) throws(CommandError) -> Token {
     let name = String(word.prefix { $0 != "=" })
     let matches = FlagSpec.letters.values.map(\.name).filter { $0.hasPrefix(name) }
-    // `--check` may be meant as `--check-config`, and must not start a server.
+    // `--check` does not abbreviate `--checkid`: the operator may mean `--check-config`, and would
+    // start a server by mistake.
     let isAbbreviation = matches.count == 1 && !OptionKey.checkConfig.name.hasPrefix(name)
     guard let flag = FlagSpec.all[name] ?? (isAbbreviation ? FlagSpec.all[matches[0]] : nil) else {
       let shown = String(name.prefix { !$0.isWhitespace })

@@ -16,9 +16,9 @@ protocol OptionValue: ExpressibleByArgument, Declarable, Sendable {
 
   /// Whether `text` is one value exactly as it stands, which must be neither trimmed nor split.
   static func isLiteral(_ text: String, in context: ValueContext) -> Bool
-  /// What the writer of an invalid value has probably meant.
+  /// A hint for the error message about an invalid value; nil if there is none.
   static func hint(forInvalid text: String) -> String?
-  /// What a valid value stands for on this host.
+  /// Expands a valid value for this host, such as `cred:NAME` to its path.
   static func resolve(_ text: String, of key: OptionKey, in context: ValueContext)
     throws(CommandError) -> String
 }

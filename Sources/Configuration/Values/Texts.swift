@@ -49,7 +49,7 @@ struct OutputFile: OptionValue {
   }
 }
 
-/// A tag or check ID in Consul. Consul's responses are read as ASCII.
+/// A tag or check ID in Consul. It must be ASCII, because Consul's responses are read as ASCII.
 struct Tag: OptionValue {
   static let valueName = "tag"
   static let expected = "ASCII text"

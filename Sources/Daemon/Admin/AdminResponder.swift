@@ -9,7 +9,8 @@ import TLS
 import Telemetry
 
 /// Serves the admin and health listeners. Both have `/vault-redirector-health`. Only the admin
-/// listener has the status page and its JSON, probes, metrics, and the commands: drain and pause.
+/// listener has the status page and its JSON, `/livez`, `/readyz`, metrics, and the drain and pause
+/// commands.
 final class AdminResponder: PeerAwareResponder {
   struct Sources {
     let metrics: MetricsRegistry
@@ -48,7 +49,7 @@ final class AdminResponder: PeerAwareResponder {
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome {
-    // The same document as on the public port.
+    // The health check gets the same response as on the public port.
     if health.isHealthPath(head.target, in: bytes) {
       return health.respond(to: head, bytes: bytes, context: context, into: &output)
     }
@@ -110,11 +111,11 @@ final class AdminResponder: PeerAwareResponder {
     guard address.isLoopback, address.family != .unix else { return false }
     // An IPv6 address has colons, and ends with a bracket.
     let name = host.firstIndex(of: "]").map { host[...$0] } ?? host.prefix { $0 != ":" }
-    // No browser sends an empty name.
+    // An empty name is safe, because no browser sends one.
     return !name.isEmpty && name != "localhost" && SocketAddress(numeric: name, port: 0) == nil
   }
 
-  /// Repeated fields form one list (RFC 9110 §5.3).
+  /// The `Accept` header. Repeated fields form one list (RFC 9110 §5.3).
   private func accept(_ head: RequestHead, _ bytes: Span<UInt8>) -> String {
     var values: [Range<Int>] = []
     while let next = head.field("accept", in: bytes, after: values.last) { values.append(next) }

@@ -8,7 +8,7 @@ final class PauseControl: Sendable {
   private let cell: ActiveNodeCell
   private let log: Log
   private let started = Atomic(0)
-  /// False with `--hold 0`.
+  /// Whether a pause makes clients wait; false with `--hold 0`.
   let holdsClients: Bool
 
   init(cell: ActiveNodeCell, hold: HoldPolicy, log: Log, metrics: MetricsRegistry) {

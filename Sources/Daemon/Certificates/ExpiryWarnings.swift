@@ -4,11 +4,11 @@ import Telemetry
 
 /// Warns before certificates and CRLs expire, and when they have.
 struct ExpiryWarnings {
-  /// The stages at the last check.
+  /// How near each certificate or CRL was to its expiry at the last check.
   private var warnedStages: [Expiring: ExpiryStage] = [:]
 
   /// Logs one line when a third of a lifetime is left, one when a sixth is left, and one at the
-  /// end. If the clock was ahead and is set back, the warnings come again at their time.
+  /// end. If the clock is set back, each warning is logged again when it becomes due.
   ///
   /// - Parameter now: Unix time.
   mutating func warn(of expiring: [Expiring], at now: Int64, in log: Log) {

@@ -22,7 +22,7 @@ struct RefusalWatch {
 
   /// Call it once a second.
   ///
-  /// - Parameter isLogEnabled: if not, new lines wait until the log is turned on.
+  /// - Parameter isLogEnabled: while this is false, new lines wait until the log is turned on.
   mutating func tick(at now: MonotonicTime, isLogEnabled: Bool) {
     if now >= nextRead { read(at: now) }
     guard isLogEnabled else { return }

@@ -52,7 +52,7 @@ final class TLSReloader: @unchecked Sendable {
   /// Nil if the files are not watched.
   private var nextPoll: MonotonicTime?
   private var nextCheck = MonotonicTime.now()
-  /// What the last reload found, kept while the log is off.
+  /// The last reload's errors and warnings, until they are logged. They wait while the log is off.
   private var unlogged: (errors: [TLSError], warnings: [TLSWarning]) = ([], [])
   private var loggedWarnings: Set<TLSWarning> = []
   private var loggedOutboundFaults: [FileFault] = []
@@ -159,8 +159,8 @@ final class TLSReloader: @unchecked Sendable {
           wakeup.clear()
         } else {
           directoryWatch?.clear()
-          // While files settle, wait for the scheduled poll. An immediate poll could see no change
-          // since the last poll, take the files for settled, and load a half-finished replacement.
+          // If the last poll found the files still changing, wait for the scheduled poll. An
+          // immediate poll could see no further change, and would load a half-finished replacement.
           if watch?.isSettling == false { nextPoll = .now() }
         }
       }
@@ -195,7 +195,8 @@ final class TLSReloader: @unchecked Sendable {
     }
   }
 
-  /// Called after each reload, because a symbolic link may now point to another directory.
+  /// Watches the TLS files' directories. This is repeated after each reload, because a symbolic
+  /// link may now point to another directory.
   private func watchDirectories() {
     guard let directoryWatch, let configuration else { return }
     for directory in Set(configuration.paths.flatMap(directories))
@@ -238,7 +239,8 @@ final class TLSReloader: @unchecked Sendable {
   }
 
   /// Logs each warning once, and again after a reload. While the log is off, warnings wait for the
-  /// first check after it is turned on. The admin listener shows them regardless.
+  /// first check after it is turned on. The admin listener shows the warnings even while the log is
+  /// off.
   private func warn() {
     // Warnings and rejections change even without a reload, as certificates become valid and
     // expire.

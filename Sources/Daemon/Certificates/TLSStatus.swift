@@ -14,14 +14,14 @@ struct TLSStatus: Sendable {
 
   /// The certificates and CRLs of the TLS listeners; nil without one.
   var listener: [Expiring]?
-  /// The client certificates for Consul and the nodes, and for each of the two the CA that expires
-  /// last. A replaced file is noticed within a minute, or at once on SIGHUP.
+  /// The client certificates for Consul and the nodes, and the longest-lived of Consul's CAs and of
+  /// the nodes' CAs. A replaced file is noticed within a minute, or at once on SIGHUP.
   ///
   /// No CA is listed where the system's CAs are used, verification is skipped, or TLS is not used:
-  /// without probes, with `http://` in every `--vault-addr` or `--vault-seed`, or with plain
-  /// Consul.
+  /// without probes, with `http://` in every `--vault-addr` or `--vault-seed`, or with Consul over
+  /// plain HTTP.
   var outbound: [Expiring] = []
-  /// Warnings about the files in effect, without expiries.
+  /// Warnings about the loaded TLS files, except those about expiry.
   var warnings: [TLSWarning] = []
   var rejections: [CertificateVerdict.Rejection] = []
   /// When the ticket key file was last written, in Unix time; nil without one.
@@ -31,10 +31,10 @@ struct TLSStatus: Sendable {
   var refusedSources: Int?
   /// The unusable files for Consul or the nodes.
   var outboundFaults: [FileFault] = [] { didSet { noteFileProblems() } }
-  /// The thread that reads all files hangs.
+  /// Whether the `credentials` thread, which reads the TLS files, hangs.
   var isStuck = false { didSet { noteFileProblems() } }
-  /// Once true, the failures gauge stays in the metrics, so that it returns to 0 instead of
-  /// vanishing.
+  /// Whether `fileProblems` has ever had an entry. The failures gauge then stays in the metrics, so
+  /// that it returns to 0 instead of vanishing.
   private(set) var hasHadFileProblems = false
   private(set) var successes = 0
   private(set) var failures = 0
@@ -46,7 +46,7 @@ struct TLSStatus: Sendable {
   /// Whether the last reload failed, so that a file's old content is still in effect.
   var hasFailedReload: Bool { consecutiveFailures > 0 }
 
-  /// For the status page, and for `systemctl status`.
+  /// One sentence for each problem, for the status page and `systemctl status`.
   var fileProblems: [String] {
     let stuck = "Reading a file is blocked, so no certificate is reloaded: look for a hung mount"
     let faults = outboundFaults.map { fault in
@@ -61,8 +61,9 @@ struct TLSStatus: Sendable {
     if !fileProblems.isEmpty { hasHadFileProblems = true }
   }
 
-  /// - Parameter isRequested: whether SIGHUP caused the reload. Its sender expects changed source
-  ///   files to be served, so such a reload counts as failed while a sync has rejected one.
+  /// - Parameter isRequested: whether SIGHUP caused the reload. Such a reload counts as failed
+  ///   while the refusals file has a line, because the sender expects changed source files to be
+  ///   served.
   mutating func countReload(failed: Bool, isRequested: Bool = false) {
     consecutiveFailures = failed ? consecutiveFailures + 1 : 0
     if failed || (isRequested && refusedSources ?? 0 > 0) {

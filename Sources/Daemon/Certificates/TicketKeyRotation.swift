@@ -53,7 +53,7 @@ struct TicketKeyRotation {
 
   var nextDeadline: MonotonicTime { min(nextRotation, nextWrite ?? nextRotation) }
 
-  /// Does what is due at `now`. Returns true if tickets are encrypted with a new key.
+  /// Rotates the keys and writes the file, if either is due. Returns whether the keys were rotated.
   mutating func tick(_ now: MonotonicTime) -> Bool {
     let isRotated = now >= nextRotation && rotate(now)
     if let path, let nextWrite, now >= nextWrite { write(to: path, now) }

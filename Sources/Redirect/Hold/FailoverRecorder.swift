@@ -43,7 +43,8 @@ struct FailoverRecorder {
   private var lastNode: ActiveNode?
   private var gapStart: MonotonicTime?
   private var isNodeLost = false
-  /// The start of an expired pause's gap. A new gap that begins before `until` continues that gap.
+  /// Set when a pause expires. A failover that begins before `until` counts from `gapStart`, when
+  /// clients began to wait.
   private var expiredPause: (gapStart: MonotonicTime, until: MonotonicTime)?
   /// The last failover, while its clients are still being counted.
   private var settling: FailoverReport?
