@@ -33,8 +33,8 @@ enum Balancer: String, CaseIterable {
   var failsOpen: Bool { self == .nlb }
 
   /// Whether the load balancer, with PROXY protocol on, also sends the header in its health checks.
-  /// The health port of releases before 4.1.0 accepts no header. So by default the setup command
-  /// opens no health port for such a load balancer, which checks the client port instead.
+  /// If so, the setup command opens no health port by default, and the checks go to the client
+  /// port. (The health port accepts the header only since release 4.1.0.)
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// A message if the load balancer cannot send the PROXY version that `mode` requires, or else
@@ -70,10 +70,11 @@ enum Balancer: String, CaseIterable {
       + "with TLS 1.3 alone. \(steps)"
   }
 
-  /// A warning if the load balancer hides the addresses of passthrough clients, or else nil. The
-  /// PROXY header that we send to Vault would then have the load balancer's address. There is no
-  /// warning for an NLB, which can preserve client addresses without PROXY protocol. Nor is there
-  /// one if we send no header, because Vault then sees this host's address anyway.
+  /// A warning if the PROXY header that we send to Vault would have the load balancer's address
+  /// instead of the passthrough client's. Nil otherwise, and in these cases:
+  ///
+  /// - The load balancer is an NLB, which can preserve client addresses without PROXY protocol.
+  /// - We send no header, so Vault sees this host's address with any load balancer.
   func addressProblem(in configuration: DaemonConfiguration) -> String? {
     guard self != .nlb, configuration.passthrough?.outbound != nil,
       configuration.proxyProtocol.mode == .off
@@ -85,23 +86,26 @@ enum Balancer: String, CaseIterable {
 
   /// The lines that tell the operator how to configure the load balancer.
   ///
-  /// The settings for an NLB have these reasons:
+  /// For an NLB, they override these defaults of AWS:
   ///
-  /// - The default timeouts do not fit a check interval of 5 s.
-  /// - New connections still arrive for 30 to 40 s after a host becomes unhealthy, and for about
-  ///   120 s after it is deregistered.
-  /// - The default healthy threshold of 5 prolongs each restart.
-  /// - The default success codes include 307, so a redirect would count as healthy.
-  /// - With the default draining interval of 0, a drain may lose connections.
+  /// - The timeouts, which do not fit a check interval of 5 s.
+  /// - The healthy threshold of 5, which prolongs each restart.
+  /// - The success codes, which include 307. A redirect would count as healthy.
+  /// - The draining interval of 0, with which a drain may lose connections.
+  ///
+  /// An NLB still sends new connections for 30 to 40 s after a host becomes unhealthy, and for
+  /// about 120 s after it is deregistered.
   ///
   /// Both AWS load balancers need cross-zone balancing, because a zone's only redirector may be
-  /// draining. Cross-zone balancing is off in a Classic ELB that was created by the API or the CLI.
-  /// Users report that a Classic ELB's HTTPS and SSL checks fail, because they offer no ECDHE
-  /// cipher.
+  /// draining. A Classic ELB has it off if the API or the CLI created the ELB.
   ///
-  /// For HAProxy, do not recommend `option ssl-hello-chk`. The daemon counts each such check as a
-  /// failed handshake, and with few clients it would report a failing listener. Do not put `tcp-ut`
-  /// in `default-server` either, where HAProxy 2.6 ignores it.
+  /// Avoid recommending these:
+  ///
+  /// - A Classic ELB's HTTPS and SSL checks. Users report that they fail for lack of an ECDHE
+  ///   cipher.
+  /// - HAProxy's `option ssl-hello-chk`. The daemon counts each such check as a failed handshake,
+  ///   and with few clients it would report a failing listener.
+  /// - `tcp-ut` in `default-server`, where HAProxy 2.6 ignores it.
   func instructions(for configuration: DaemonConfiguration) -> [String] {
     let port = configuration.port(of: .public) ?? 0
     let healthPort = configuration.port(of: .health)

@@ -7,27 +7,28 @@ import Configuration
 /// A source file's checksum is listed under the path of its installed copy. A line for a path that
 /// the setup command never writes is ignored.
 ///
-/// A user who may write the directory can forge these files. A forged checksum can make the setup
-/// command or a purge of the package discard an edit, but only in the settings and units that the
-/// setup command writes.
+/// Known limit: a user who may write the directory can forge these files. The setup command or a
+/// purge of the package may then take an edited file for unedited, and discard the edit. This
+/// affects only the settings and units that the setup command writes.
 struct Checksums: Equatable {
   /// Which of the two files this is. The raw value is the file's name.
   enum Record: String {
-    /// The checksum of what the setup command or a sync last wrote to each path. If the setup
-    /// command leaves a renewed copy in place, it still records the content that it would have
-    /// copied.
+    /// The checksum of what the setup command or a sync last wrote to each path. A mismatch means:
     ///
-    /// A `ManagedFile` with another checksum, or with no line here, counts as edited. An installed
-    /// copy with another checksum has been renewed. A copy usually equals its source file, so the
-    /// line also shows whether the source file has changed.
+    /// - For a generated file, such as a drop-in: someone has edited it. A file without a checksum
+    ///   counts as edited too.
+    /// - For an installed copy: something else, such as Vault Agent, has renewed it.
+    /// - For a source file: usually that it has changed since it was copied.
+    ///
+    /// If the setup command keeps a renewed copy, it records the content that it would have copied.
     case setup = "setup.sha256"
-    /// Checksums of source file content that a sync need not install. A source file can be recorded
-    /// here when:
+    /// Checksums of source files whose content a sync must not treat as a change. A source file's
+    /// checksum can be recorded here when:
     ///
-    /// - `vault-redirector-install-certificate` runs;
-    /// - it is found equal to its installed copy;
-    /// - a copy is made that differs from it, such as a CA file without its private keys;
-    /// - it is a CA file, and the copy already has all of its CAs.
+    /// - the install command runs, so that a sync does not undo that installation;
+    /// - the file is found equal to its installed copy;
+    /// - the file is altered while being copied, as when a CA file's private keys are left out;
+    /// - the file is a CA file, and its copy already has all of its CAs.
     case superseded = "superseded.sha256"
 
     func path(in layout: Layout) -> String { "\(layout.directory)/\(rawValue)" }
@@ -43,8 +44,8 @@ struct Checksums: Equatable {
   let record: Record
   var byPath: [String: String] = [:]
 
-  /// Reads the file. A missing file, or one of another version, gives no checksums, so the managed
-  /// files count as edited.
+  /// Reads the file. A missing file, or one of another version, gives no checksums. The files that
+  /// the setup command generated then count as edited by hand.
   init(_ record: Record, on host: any Host) throws(CommandError) {
     self.record = record
     let lines = (try host.text(record.path(in: host.layout)) ?? "").split(
@@ -76,9 +77,9 @@ struct Checksums: Equatable {
     let lines = byPath.sorted(by: <).map { path, checksum in "\(checksum)  \(path)" }
     let file = ManagedFile(path, lines: [record.versionLine] + lines, affects: .nothing)
     if record == .setup { return [file.change] }
-    // Write superseded.sha256 like an installed copy, with the group `Layout.group`. The install
-    // command updates this file. If that command does not run as root, it can replace only files
-    // that belong to one of its user's groups.
+    // The install command updates superseded.sha256, and may run as a non-root user. Such a user
+    // can replace only files of their own groups. So give this file the group `Layout.group`, like
+    // an installed copy.
     return [.copy(Array(file.text.utf8), to: path, "write \(path)")]
   }
 }

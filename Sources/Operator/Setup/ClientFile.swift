@@ -1,6 +1,6 @@
-/// The file that a `_CLIENT_CERT` or `_CLIENT_KEY` variable names, for connections to Vault or
-/// Consul. The operator may have set the variable only for their own CLI, so errors say where it
-/// came from.
+/// The file that a variable such as `VAULT_CLIENT_CERT` or `CONSUL_CLIENT_KEY` names. The operator
+/// may have set the variable for their own CLI, and not for the service. So errors say where the
+/// variable came from.
 struct ClientFile {
   /// Where the setup command found the variable.
   enum Origin { case environment, argument, storedCommand }

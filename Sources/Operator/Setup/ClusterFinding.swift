@@ -77,8 +77,8 @@ struct ClusterFinding {
     return faults.contains(.consulToken) ? "Consul runs, but shows no node: \(reason)" : nil
   }
 
-  /// Whether `--vault-seed` names only remote hosts, and yet this node has a loopback address. A
-  /// seed has then reported a leader whose `api_addr` is loopback.
+  /// Whether this node is a leader whose `api_addr` is wrongly set to loopback. That is assumed if
+  /// the node has a loopback address although all seeds are remote hosts.
   private func isLoopbackLeader(_ node: NodeReport) -> Bool {
     func isLoopback(_ text: String) -> Bool {
       let authority = text.split(separator: "/").first { !$0.hasSuffix(":") } ?? ""

@@ -1,8 +1,9 @@
 import Configuration
 import Sys
 
-/// Generates the service's environment file, which has the stored command and the settings. The
-/// syntax is that of `EnvironmentFile=` in systemd.exec(5).
+/// Generates the service's environment file, in the syntax of `EnvironmentFile=` in
+/// systemd.exec(5). The file has the settings, and a comment with the setup command line that
+/// reproduces them.
 struct EnvironmentFile {
   struct Variable: Equatable {
     let name: String
@@ -43,8 +44,8 @@ struct EnvironmentFile {
     return lines.joined(separator: "\n") + "\n"
   }
 
-  /// The stored command in an environment file's text. Nil if the setup command did not write the
-  /// file, or if someone has removed the comments.
+  /// The setup command line from the comment at the top of an environment file. Nil if the setup
+  /// command did not write the file, or if someone has removed that comment.
   static func command(in text: String) -> String? {
     let lines = text.split { $0 == "\n" || $0 == "\r\n" }
     let line = lines.drop { $0 != heading }.dropFirst().first

@@ -2,10 +2,11 @@ import Configuration
 import Sys
 
 /// A host's settings: the daemon's flags, the variables of the Consul and Vault CLIs, `--balancer`
-/// and `--pause`. Each setting records whether it was typed, stored or implied.
+/// and `--pause`. Each setting records where it came from.
 struct HostSettings {
   enum Origin: Equatable {
-    /// The operator gave the setting to this run (`typed`), or to an earlier run (`stored`).
+    /// The operator gave the setting to this setup command (`typed`), or to an earlier one
+    /// (`stored`).
     case typed, stored
     /// The setting is one of the setup command's defaults.
     case implied(SetupDefault)

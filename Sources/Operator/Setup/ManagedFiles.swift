@@ -41,8 +41,9 @@ struct TextChanges {
   init(wanted: [ManagedFile], recorded: Checksums, facts: HostFacts) throws(CommandError) {
     checksums = recorded
     for file in wanted { write(file, over: try facts.contents[file.path]?.get(), facts.layout) }
-    // Remove the units and drop-ins that are no longer wanted. `recorded` also lists installed
-    // copies. Those stay, because the settings may name them directly.
+    // Remove the units and drop-ins that an earlier run wrote, and that are no longer wanted. Do
+    // not remove the installed copies, which `recorded` also lists: the settings may still name
+    // them.
     let units = recorded.byPath.keys.filter(facts.layout.isManagedUnitFile)
     for path in units.sorted() where !wanted.contains(where: { $0.path == path }) {
       remove(path, try facts.contents[path]?.get())
@@ -56,8 +57,8 @@ struct TextChanges {
     if present != new { changes.append(file.change) }
 
     let lines = EnvironmentFile.assignments(in: String(decoding: old ?? [], as: UTF8.self))
-    // Restart if an assignment changes, but not if only comments do. Also restart if the host's
-    // file differs from its recorded checksum, because that content may never have been loaded.
+    // Restart if an assignment changes, but not if only comments do. Also restart if the file has
+    // been edited since the setup command wrote it, because the edit may never have been loaded.
     let wanted = EnvironmentFile.assignments(in: file.text)
     if present != recorded || Self.forDaemon(lines) != Self.forDaemon(wanted) {
       scopes.insert(file.affects)

@@ -4,9 +4,12 @@ import Sys
 /// The drop-in that makes Vault's unit pause the redirectors before Vault stops.
 ///
 /// The pause must be the first `ExecStop=` command, because systemd skips the rest once a command
-/// fails. But systemd appends a drop-in's commands to the unit's own. So if the unit has its own
-/// commands, the drop-in resets the list, adds the pause, and then repeats those commands. If the
-/// unit has none, the drop-in does not reset the list, since that would hide a command added later.
+/// fails. But systemd appends a drop-in's commands to the unit's own. So:
+///
+/// - If the unit has `ExecStop=` commands, the drop-in resets the list, adds the pause, and then
+///   repeats those commands.
+/// - If the unit has none, the drop-in only adds the pause. A reset would hide a command that the
+///   unit gains later.
 struct PauseDropIn {
   static let fileName = "pause-redirectors.conf"
   static let program = "vault-redirector-pause"

@@ -12,8 +12,8 @@ struct PauseSetup {
   private(set) var dropIns: [ManagedFile] = []
   private(set) var warnings: [String] = []
   /// Whether a Vault on this host will pause the redirectors: its unit gets the drop-in, and is
-  /// started or enabled. Many hosts have an unused unit, which comes in one package with Vault's
-  /// CLI.
+  /// started or enabled. The unit's mere existence proves little, because installing Vault's
+  /// package for its CLI also installs the unit.
   private(set) var pausesHere = false
 
   init(_ request: SetupRequest, _ finding: ClusterFinding, recorded: Checksums, host: any Host)

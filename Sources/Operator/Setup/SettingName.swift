@@ -10,7 +10,8 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
   /// A variable of the Consul and Vault CLIs.
   case clientVariable(String)
 
-  /// Returns nil if `name` is neither a flag's variable nor a CLI variable that the daemon reads.
+  /// Returns nil unless `name` is a flag's `VAULT_REDIRECTOR_` variable, or a Consul or Vault
+  /// variable that the daemon reads.
   init?(variable name: String) {
     if DaemonConfiguration.clientVariableNames.contains(name) {
       self = .clientVariable(name)
@@ -55,7 +56,7 @@ enum SettingName: Hashable, Comparable, CustomStringConvertible {
 
   var withoutDashes: String { String(description.drop { $0 == "-" }) }
 
-  /// All spellings of this setting, including this one.
+  /// All names of this setting, including this one.
   var spellings: [SettingName] {
     let settings = ClientSetting.all.map { setting in
       (setting.flag.map { [Self.option($0)] } ?? []) + setting.variables.map(Self.clientVariable)

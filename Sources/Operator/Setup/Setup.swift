@@ -14,24 +14,28 @@ import Configuration
 /// The folder uses these terms:
 ///
 /// - A *run* is one execution of the setup command. The *present* settings are those before it.
-/// - A *whole command* states every setting, whereas `--update` states only changes.
 /// - The *stored command* is the last run's settings, as a command line in the environment file.
 /// - A *client variable* is a variable of the Consul or Vault CLI, such as `CONSUL_CACERT`.
-/// - The *trial* tests the new settings as the service, before the old process stops.
+/// - The *trial* tests the new settings as the service's user, before the old process stops.
 ///
 /// Invalid input leaves the host unchanged. So do these problems, which exit with 69:
 ///
 /// - Vault or Consul responds, but no node would get clients, or none is in the pinned cluster.
-/// - A name of `--pause` does not resolve although Vault is up, or Consul's address is Vault's.
-/// - Consul lists no Vault and no token is set, so ACLs may be hiding Vault. If the agent reports
-///   the default policy `allow`, the run continues instead, and exits with 75.
+/// - A name of `--pause` does not resolve although Vault is up.
+/// - The address given for Consul is Vault's.
+/// - Consul lists no Vault and no token is set, so ACLs may be hiding Vault. (If Consul's default
+///   policy is `allow`, the run continues instead, and exits with 75.)
 /// - The service has a target, and the new settings find none. Stopping the service overrides this.
 /// - The new settings reject a node's certificate that the present settings accept. `--force`
 ///   overrides this.
 ///
-/// The final diagnosis runs after the commit, so the new settings stay if it fails (69), or if
-/// systemd fails during it (71). If a rollback fails, the exit code is that of the original error.
-/// Without root, systemd or the key's group, `OperatorCommand` exits early and prints no summary.
+/// Other failures:
+///
+/// - If the final diagnosis fails (69), or systemd fails during it (71), the new settings stay.
+///   They are already committed.
+/// - If a rollback fails, the exit code is that of the original error.
+/// - Without root, systemd or the group `Layout.group`, `OperatorCommand` exits before calling
+///   `run`, so no summary line is printed.
 final class Setup {
   private let arguments: [String]
   private let environment: [String: String]
@@ -104,9 +108,9 @@ final class Setup {
         wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
         reloadCommands: plan.reloadCommands, stopSeconds: plan.facts.stopSeconds)
     }
-    // Note the ports, to warn if a rollback closes one. Skip this without an active socket unit: a
-    // process that the rollback has just restarted may not have bound its ports yet, and they would
-    // look closed.
+    // Save the service's ports, so that `warnOfClosedPorts` can compare them after a rollback. That
+    // comparison needs an active socket unit. Without one, the daemon binds its ports itself, and
+    // just after a restart they could still look closed.
     let hasSocket = plan.facts.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
     if hasSocket { portsBefore = servicePorts() }
     try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace) {
@@ -152,7 +156,6 @@ final class Setup {
     }
   }
 
-  /// Runs `SocketUnits.check` on the units that systemd has loaded, and returns its warnings.
   private func checkSockets(_ plan: SetupPlan) throws(CommandError) -> [String] {
     let sockets = try host.units([SystemdUnit.socket, SystemdUnit.passthroughSocket])
     return try SocketUnits.check(sockets, against: plan.request.configuration)
@@ -166,8 +169,8 @@ final class Setup {
     guard plan.appliesSettings else { return }
     host.say("trying the new settings as the service: up to 15 s")
     let result = try host.runAsService(plan.disturbsTarget ? .tryStartAndDiscovery : .tryStart)
-    // On success, update the refusals file before the restart. Otherwise the new process would
-    // report rejections that this run has resolved.
+    // If the test passed, remove the refusals file's lines about files that this run has fixed. Do
+    // so before the restart, or the new process would still report those files as rejected.
     guard result.exitCode != .success else {
       return host.endRefusals(of: try? Invocation(estimatedOn: host))
     }

@@ -1,8 +1,9 @@
 import Configuration
 import Sys
 
-/// The validated settings that a run asks for. They combine the typed arguments, the shell's
-/// variables (or, for `--update`, the stored command) and the setup command's defaults.
+/// The validated settings that the operator asks for. They combine the arguments, the shell's
+/// variables and the setup command's defaults. With `--update`, the host's stored settings take the
+/// place of the shell's variables.
 struct SetupRequest {
   /// The flags of the one-shot commands, such as `--diagnose`. They cannot be settings.
   static let commandFlags: [OptionKey] = [
@@ -10,7 +11,7 @@ struct SetupRequest {
   ]
 
   let arguments: SetupArguments
-  /// The settings of the stored command, or nil if the host has none.
+  /// The settings that the last setup command stored, or nil if the host has none.
   let stored: HostSettings?
   /// The requested settings, without variables that have no effect. Paths are still as given.
   let settings: HostSettings
@@ -62,8 +63,8 @@ struct SetupRequest {
     try checkUnset()
   }
 
-  /// Refuses a command that both sets and unsets a setting. This exposes an `--unset` that was
-  /// forgotten in a playbook, when someone later adds the setting to that playbook.
+  /// Refuses a command that both sets and unsets a setting. This happens if an `--unset` is
+  /// forgotten in a playbook, and someone later adds that setting to the playbook.
   private func checkUnset() throws(CommandError) {
     guard let name = settings.stated.names.first(where: arguments.unset.contains) else { return }
     let place = arguments.isUpdate ? "this command" : "this command, or its environment,"
@@ -90,9 +91,9 @@ struct SetupRequest {
   func refuseBalancerConflicts() throws(CommandError) {
     if arguments.isForced { return }
     var problem = balancer.proxyProblem(with: configuration.proxyProtocol.mode)
-    // Refuse a health check problem only if the host has stored settings, and those did not have
-    // the problem. If the host is new or already has the problem, its load balancer may use another
-    // kind of check, such as TCP.
+    // Refuse settings that break the load balancer's health check only if this run introduces the
+    // problem on an already configured host. A new host, or one that already has the problem, may
+    // be behind a load balancer with another kind of check, such as TCP.
     if let stored, stored.balancer?.checkProblem(with: stored.forDaemon()) == nil {
       problem = problem ?? balancer.checkProblem(with: configuration.settings)
     }

@@ -4,9 +4,9 @@ import Sys
 /// Implements `--update`, which applies the given flags and variables to the host's stored
 /// settings.
 ///
-/// An update ignores the shell's variables. Otherwise an administrator's own `CONSUL_HTTP_TOKEN`
-/// would replace the service's. Without `--update`, the setup command does read them. That is its
-/// only safe way to get a secret, since other users can see arguments.
+/// An update ignores the shell's variables, so that an administrator's own `CONSUL_HTTP_TOKEN` does
+/// not replace the service's. A command without `--update` does read them, because a secret cannot
+/// be passed as an argument, which other users can see.
 struct SetupUpdate {
   private let arguments: SetupArguments
   private let stored: HostSettings
@@ -41,7 +41,6 @@ struct SetupUpdate {
     return stored.filter { name, _ in !removed.contains(name) }.merging(changes)
   }
 
-  /// Adds a hint about `--unset` to an error that reports conflicting settings.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
     if error.isConflict { explained.message += ". \(howToRemove)" }
@@ -62,8 +61,8 @@ struct SetupUpdate {
         "would have no effect: it is misspelt, or this host does not use it, or another setting "
           + "outranks it. \(howToRemove)")
     }
-    // With `--vault-seed` or `--vault-addr`, the daemon ignores Consul's variables. Refuse that
-    // combination, or the update would drop Consul's stored address and token.
+    // Refuse `CONSUL_HTTP_ADDR` together with `--vault-seed` or `--vault-addr`. The daemon would
+    // ignore Consul's variables, so the update would drop Consul's stored address and token.
     let address = "CONSUL_HTTP_ADDR"
     if !given[.clientVariable(address)].isEmpty, configuration.consulHostPort == nil {
       throw .conflict(address, "cannot be used with --vault-seed or --vault-addr")

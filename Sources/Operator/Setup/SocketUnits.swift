@@ -24,9 +24,11 @@ enum SocketUnits {
         // The daemon treats `::` as IPv6 only, but by default systemd accepts IPv4 there too.
         lines.append("BindIPv6Only=ipv6-only")
       } else if facts.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
-        // Write this line only if the host has `net.ipv6.bindv6only` set. On other hosts it would
-        // needlessly change existing files, which reopens the sockets and drains the service. The
-        // drawback: if that sysctl is set later, the passthrough port refuses IPv4 until
+        // With `net.ipv6.bindv6only` set, a bare port would accept no IPv4 without this line. Leave
+        // the line out on other hosts: adding it to their existing files would reopen the sockets,
+        // and so drain the service.
+        //
+        // Known limit: if that sysctl is set later, the passthrough port refuses IPv4 until
         // `vault-redirector-setup --update` has run.
         lines.append("BindIPv6Only=both")
       }
@@ -60,10 +62,10 @@ enum SocketUnits {
   /// to start a socket while its service runs. `Requires=` is too strong: stopping one socket would
   /// stop the service, and could leave it down.
   ///
-  /// If the socket's drop-in, port.conf, was deleted and is restored by hand, both the socket and
-  /// the service need a restart, because systemd has closed its descriptor of the port. After only
-  /// a `daemon-reload`, the diagnosis passes, but the next start would get no socket. Restoring the
-  /// file with `--update` avoids this, because that restarts both units.
+  /// Known limit: if someone deletes the socket's drop-in, port.conf, and restores it by hand, a
+  /// `daemon-reload` is not enough. systemd has already closed its descriptor of the port, so the
+  /// next start would get no socket, although the diagnosis passes. Both units need a restart.
+  /// Restoring the file with `--update` does that.
   private static func serviceDropIn(wanting sockets: [String], in layout: Layout) -> ManagedFile {
     let lines = [
       "# Written by vault-redirector-setup.",

@@ -29,7 +29,7 @@ enum StoredCommand {
     return words.joined(separator: " ")
   }
 
-  /// The stored command's settings. Nil if the environment file has no valid stored command.
+  /// Parses the setup command line in the environment file. Nil if that line is missing or invalid.
   static func read(on host: any Host) throws(CommandError) -> HostSettings? {
     let text = try host.text(host.layout.environmentFile) ?? ""
     guard let words = EnvironmentFile.command(in: text).flatMap(shellWords),
@@ -51,8 +51,8 @@ enum StoredCommand {
         ? word : String(decoding: word.utf8.dropFirst(flag.utf8.count + 1), as: UTF8.self)
       settings.append(value, to: .option(key ?? .consulHostPort), origin: .stored)
     }
-    // In the stored command, control characters such as tabs have become spaces. Restore the exact
-    // values from the file's variables.
+    // `EnvironmentFile.oneLine` replaced control characters, such as tabs, with spaces when it
+    // wrote the command line. Restore the exact values from the file's variables.
     for name in settings.names {
       guard let value = name.variable.flatMap({ variables[$0] }) else { continue }
       let exact = settings[name].count > 1 ? value.split(separator: ",").map(String.init) : [value]

@@ -37,8 +37,8 @@ struct UpdateRemedy {
     instruction(naming: kinds.map { Files(askingFor: $0, in: layout) })
   }
 
-  /// The `--update` arguments that name these source files. Nil if the stored command lacks a
-  /// setting for one of them, as it can after an edit of the environment file.
+  /// The `--update` arguments that name these source files. Nil if `stored` has no setting for one
+  /// of the files, as can happen after someone edits the environment file.
   private func arguments(naming files: [Files]) -> [String]? {
     guard let stored else { return nil }
     let pairs = files.filter { FileKind.pairs.contains($0.kind) }
@@ -51,8 +51,8 @@ struct UpdateRemedy {
     return self.arguments(namingPairs: pairs, in: stored).map { arguments + $0 }
   }
 
-  /// The argument that names a CA file or the token, by the same flag or variable as the stored
-  /// command. Nil if the stored command has no such setting.
+  /// The argument that names a CA file or the token. It uses the same flag or variable as `stored`
+  /// does, such as `--vault-cacert` or `VAULT_CACERT`. Nil if `stored` has no such setting.
   private func argument(naming file: Files, in stored: HostSettings) -> String? {
     let name = stored.names.first { FileKind(namedBy: "\($0)") == file.kind }
     return name.map { "\($0)\($0.isClientVariable ? "=" : " ")\(file.words[0])" }

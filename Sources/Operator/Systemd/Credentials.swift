@@ -23,9 +23,9 @@ struct Credentials {
   private var sources: [String: CredentialSource] = [:]
   private let host: any Host
 
-  /// Whether the path is systemd's copy of a credential, for any unit. Other units count because
-  /// the path may come from a `UnitCopy`, where `%d` expands to that unit's own credentials
-  /// directory.
+  /// Whether the path is systemd's copy of a credential, for the service or any other unit. The
+  /// service's settings are read by running a temporary unit (`UnitCopy`). A path with `%d` then
+  /// expands to that temporary unit's credentials directory.
   static func isCopy(_ path: String) -> Bool { path.hasPrefix(root) }
 
   init(on host: any Host) throws(CommandError) {
@@ -62,11 +62,12 @@ struct Credentials {
     return try? sourceInDirectory(of: name)
   }
 
-  /// Finds the file for the credential `name` in the directories that `LoadCredential=` loads. If
-  /// the file is missing, returns the path at which to create it. That path is in the unencrypted
-  /// directory whose credential name is the longest prefix of `name`. Nil if no directory fits, or
-  /// the credential may be encrypted.
+  /// Finds the file for the credential `name`, where `LoadCredential=` loads a whole directory.
+  /// With `LoadCredential=tls:/etc/tls`, the credential `tls_key.pem` is /etc/tls/key.pem.
   ///
+  /// - Returns: The file's path. For a missing file, the path at which to create it, in the
+  ///   unencrypted directory with the longest matching name. Nil if no directory matches, or the
+  ///   credential may be encrypted.
   /// - Throws: If a directory that may have the file cannot be examined.
   private func sourceInDirectory(of name: String) throws(CommandError) -> String? {
     let prefixes = sources.filter { name.hasPrefix($0.key + "_") }.sorted { $0.key < $1.key }

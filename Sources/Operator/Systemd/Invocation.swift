@@ -4,11 +4,12 @@ import Sys
 /// The command line and environment of the service's next start. The commands take the service's
 /// settings from here.
 ///
-/// Normally a `UnitCopy` prints the arguments and variables that systemd gives it, which reflect
-/// every drop-in and environment file. Where no unit copy runs, they are estimated from the unit
-/// and its environment files.
+/// Normally they come from a temporary copy of the service's unit (`UnitCopy`), which prints what
+/// systemd passes to it. That reflects every drop-in and environment file. Without such a copy,
+/// they are estimated by parsing the unit's properties and environment files.
 struct Invocation: Equatable {
-  /// The JSON that the `print-invocation` command prints inside the unit copy.
+  /// The JSON that `print-invocation` prints when it runs in a temporary copy of the service's
+  /// unit.
   struct Printed: Codable {
     let arguments: [String]
     let environment: [String: String]
@@ -22,8 +23,8 @@ struct Invocation: Equatable {
   var hasWrapper = false
 
   var settings: Settings {
-    // Add `CREDENTIALS_DIRECTORY`, which an estimated environment lacks. A `cred:NAME` path is
-    // invalid without it.
+    // A `cred:NAME` path is invalid without `CREDENTIALS_DIRECTORY`. systemd sets that variable at
+    // the start, so add it in case `environment` was estimated from files.
     let credentials = ["CREDENTIALS_DIRECTORY": Credentials.directory]
     return Settings(
       arguments: arguments, environment: environment.merging(credentials) { $1 },

@@ -12,10 +12,11 @@ struct UnitCopy {
     "Environment", "EnvironmentFile", "PassEnvironment", "UnsetEnvironment",
   ]
 
-  /// Drop-in lines for the unit copy and its sockets. They keep a failed copy from rebooting the
-  /// host, even if the service's unit or a drop-in for all units sets such an action.
+  /// Drop-in lines that keep the temporary unit and its sockets from rebooting the host when they
+  /// fail. The service's unit, or a drop-in for all units, may set such an action.
   ///
-  /// They do not disable an `OnFailure=` or `OnSuccess=` in a drop-in for all services or sockets.
+  /// Known limit: an `OnFailure=` or `OnSuccess=` in a drop-in for all services or sockets still
+  /// runs.
   static let withoutActions = [
     "[Unit]", "FailureAction=none", "SuccessAction=none", "StartLimitAction=none",
     "JobTimeoutAction=none",
@@ -45,9 +46,9 @@ struct UnitCopy {
 
   var hasWrapper: Bool { start == nil }
 
-  /// A hint for the error message when the unit copy fails: `ExecStart=` may run the Python
-  /// redirector, which has the same file name as this program. Nil unless `ExecStart=` has that
-  /// file name in an absolute path other than `own`, this program's path.
+  /// A hint that `ExecStart=` may run the Python redirector, whose executable has the same name as
+  /// ours. The hint is shown if the temporary unit fails. Nil unless `ExecStart=` runs a
+  /// `vault-redirector` at an absolute path other than `own`, this program's path.
   func otherProgram(than own: String) -> String? {
     guard let path = start?.path, path.hasPrefix("/"), path != own else { return nil }
     return "\(startFile): ExecStart= runs \(path), and not \(own); if that is another program, "
@@ -72,18 +73,17 @@ struct UnitCopy {
       + firewallEntries.map { .init(key: "NFTSet", value: $0) }
   }
 
-  /// The copy's `NFTSet=` entries, which let it through the same firewall rules as the service.
+  /// The temporary unit's `NFTSet=` entries, which let it through the same firewall rules as the
+  /// service.
   ///
-  /// While the service has a process, the copy gets only the `cgroup:` entries. It needs no `user:`
-  /// or `group:` entries, because it shares the service's user and group, which are already in the
-  /// nftables sets. Such entries would also do harm: when the copy ends, systemd would remove the
-  /// running service's user and group from the sets.
+  /// While the service has a process, the `user:` and `group:` entries are left out. Both units
+  /// have the same user and group, which are then already in the nftables sets. With those entries,
+  /// systemd would remove them from the sets when the temporary unit ends, and cut off the service.
   ///
-  /// Two cases remain unsolved, each until the service's next restart:
+  /// Known limits, each until the service's next restart:
   ///
-  /// - If the service starts while a copy has `user:` or `group:` entries, systemd removes the
-  ///   service's user and group from the sets when the copy ends.
-  /// - If `User=` has changed since the service started, the firewall blocks the copy.
+  /// - If the service starts while a temporary unit has those entries, it is cut off in that way.
+  /// - If `User=` has changed since the service started, the firewall blocks the temporary unit.
   private var firewallEntries: [String] {
     let lines = original.values(of: "NFTSet")
     let reset = lines.lastIndex(of: "") ?? lines.startIndex
@@ -157,14 +157,14 @@ struct UnitCopy {
 
   /// More lines for the `oneShot` drop-in, for a copy that shares the service's directories.
   var sharingDirectories: [String] {
-    // Name the service's user, so that the copy shares it even if it is dynamic. Otherwise systemd
-    // would give the directories to the copy's own user.
+    // Run as the service's user. Units that name the same dynamic user share it. With another user,
+    // systemd would change the owner of the service's directories.
     var lines = ["User=\(service["User"])", "Group=\(service["Group"])"]
     // Keep systemd from removing the service's runtime directory when the copy ends.
     lines.append("RuntimeDirectoryPreserve=yes")
-    // If the service does not preserve its runtime directory, the copy must not either: with a
-    // dynamic user, systemd would move the directory to /run/private. So the copy drops
-    // `RuntimeDirectory=`, and gets write access through `ReadWritePaths=` instead.
+    // With a dynamic user, systemd moves a preserved runtime directory to /run/private. That must
+    // not happen to a service that does not preserve the directory itself. In that case, drop
+    // `RuntimeDirectory=`, and get write access through `ReadWritePaths=` instead.
     if service["RuntimeDirectoryPreserve"] == "no" {
       lines.append("RuntimeDirectory=")
       lines += service.words("RuntimeDirectory").map { "ReadWritePaths=-/run/\($0)" }

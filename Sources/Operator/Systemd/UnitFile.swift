@@ -51,8 +51,8 @@ struct UnitFile {
     return "\"" + escaped.joined() + "\""
   }
 
-  /// Replaces `%n`, `%N` and `%p` with the service's name. In a `UnitCopy`, systemd would otherwise
-  /// expand them to the copy's name. Other specifiers stay.
+  /// Replaces `%n`, `%N` and `%p` with the service's name. In a temporary copy of the service's
+  /// unit, systemd would expand them to the copy's name. Other specifiers stay.
   static func expandingServiceName(in text: String) -> String {
     var result = ""
     var scalars = text.unicodeScalars[...]

@@ -28,9 +28,10 @@ struct FileChange: Equatable {
   /// moves to `FILE~.~1~` and so on, as with `cp --backup=numbered`. Empty if the file is missing
   /// or already backed up.
   static func backups(of path: String, on host: any Host) throws(CommandError) -> [FileChange] {
-    // A backup gets the original's permissions. The backup of a symbolic link gets root:root and
-    // mode 640 instead. It must not get mode 600, because its bytes may be another user's. That
-    // user could rename the backup to the journal's name, and `Recovery` would trust it.
+    // A backup gets the original's permissions, but a symbolic link's backup gets root:root and
+    // mode 640. Mode 600 would be unsafe, because `Recovery` trusts a journal that root owns with
+    // that mode. A non-root user could link to a forged journal, and then rename root's backup to
+    // the journal's name.
     func keep(_ file: ExistingFile, of original: String, as backup: String) -> FileChange {
       let permissions = file.permissions ?? Permissions(owner: 0, group: 0, mode: 0o640)
       return .copy(

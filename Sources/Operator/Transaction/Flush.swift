@@ -1,9 +1,9 @@
 import Configuration
 import Sys
 
-/// Flushes the files that the new settings need but that other programs wrote. Otherwise a power
-/// loss soon after the commit could leave a service that cannot start, and no journal for a
-/// rollback.
+/// Flushes to disk the files that the new settings need but that other programs wrote. Otherwise a
+/// power loss soon after the commit could lose such a file. The service could then not start, and
+/// it would be too late for a rollback.
 ///
 /// A failed flush is only a warning, because the service runs and the kernel soon writes the files
 /// anyway.

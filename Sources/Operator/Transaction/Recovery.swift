@@ -15,8 +15,9 @@ struct Recovery {
   /// - Returns: Whether a transaction was rolled back.
   func run() throws(CommandError) -> Bool {
     let hasRolledBack = try clearJournal()
-    // The refusals file may have a line about the journal that was just cleared. Remove that line
-    // now. The caller's own journal will have the same path, so the line would seem to still apply.
+    // A sync may have reported the left-over journal in the refusals file. Remove that line now,
+    // before the caller writes its own journal at the same path. The line would then seem to still
+    // apply.
     host.endRefusalOfJournal()
     return hasRolledBack
   }
@@ -27,8 +28,9 @@ struct Recovery {
       return true
     }
     if host.exists(Journal.Phase.staged.path(in: host.layout)) {
-      // In the `staged` phase the service's files are consistent, so it is safe to just remove an
-      // unreadable journal. If a crash cut the journal's write short, no other file was staged yet.
+      // In the `staged` phase no rollback is needed, so an unreadable journal can simply be
+      // removed. A journal that a crash cut short leaves no temporary files either, since it is
+      // written first.
       let journal = (try? journal(.staged)) ?? Journal(files: [], service: nil)
       try Rollback(of: journal, on: host).cleanUp()
     }

@@ -4,8 +4,8 @@ struct ServiceState: Codable, Equatable {
   var enabled: [String]
   /// The started units, in the order in which they start.
   var started: [String]
-  /// The invocation ID of the service's process. A transition to this state need not restart that
-  /// process. Nil if the service is not active, or if reaching this state needs a new process.
+  /// systemd's invocation ID of the service's process. Moving to this state can keep that process
+  /// running. Nil if the service is not active, or to force a restart.
   var process: String?
 
   /// The current state of `units`.

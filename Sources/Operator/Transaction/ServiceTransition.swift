@@ -1,11 +1,11 @@
-/// Works out the `systemctl` commands that bring the managed units from any state to `target`. A
-/// transaction uses it to reach the new state, and a rollback to reach the old state.
+/// Works out the `systemctl` commands that bring the service and its sockets from any state to
+/// `target`. A transaction uses it to reach the new state, and a rollback to reach the old state.
 struct ServiceTransition: Equatable {
   var target: ServiceState
   /// Whether to stop and start the sockets. Changed socket units take effect only after that.
   var reopensSockets = false
-  /// Whether another file becomes the service's unit. The links that enable the units are then
-  /// recreated.
+  /// Whether the service switches to another unit file, as from a local unit to the packaged one.
+  /// The links that enable the units are then recreated.
   var replacesUnit = false
 
   /// The commands to run before the files change. `systemctl disable` needs the unit's file.

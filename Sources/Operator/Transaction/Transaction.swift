@@ -56,8 +56,8 @@ final class Transaction {
     hasRepaired = try Recovery(host: host, waitsForUnits: false).run()
   }
 
-  /// Like `init(withoutWaitingOn:)`, but for a sync, which must not even queue a systemd job. So
-  /// this also throws if an interrupted transaction needs its units rolled back.
+  /// Like `init(withoutWaitingOn:)`, but for a sync, which must not even queue a systemd job.
+  /// Throws if rolling back an interrupted transaction would need `systemctl`.
   init?(leavingUnitsAloneOn host: any Host) throws(CommandError) {
     guard try host.lock(waits: false) else { return nil }
     let recovery = Recovery(host: host, waitsForUnits: false)
@@ -164,7 +164,6 @@ final class Transaction {
     }
   }
 
-  /// Says how long the commands that stop and start the service may take.
   private func announce(_ commands: [[String]], isRunning: Bool, stopSeconds: Int) {
     if commands.isEmpty { return }
     // Query the unit again, because the new files may have added an `After=`.
