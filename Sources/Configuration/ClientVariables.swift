@@ -41,7 +41,6 @@ package struct ClientSetting: Sendable {
 extension DaemonConfiguration {
   package static let secretVariables = ["CONSUL_HTTP_AUTH", "CONSUL_HTTP_TOKEN"]
 
-  /// Every Consul or Vault CLI variable that the daemon can read.
   package static let clientVariableNames = ClientSetting.all.flatMap(\.variables)
 
   /// The variables that are in effect.

@@ -5,7 +5,8 @@ package import TLS
 /// Why the daemon does not start, or another command fails: one line for the operator, and an
 /// exit code.
 package struct CommandError: Error, Equatable, CustomStringConvertible {
-  /// The kind of an error, which `JoinedArgument` can describe without quoting a value.
+  /// The kinds of error that can be described without quoting a value, which may be a secret.
+  /// `JoinedArgument` uses them.
   enum Cause: Equatable {
     case unreadableFile(errno: Int32)
     case rejectedByOpenSSL
@@ -17,7 +18,8 @@ package struct CommandError: Error, Equatable, CustomStringConvertible {
   package var message: String
   /// The options that the error is about, by their long names.
   let flags: [String]
-  /// The list item that the error is about. It may be a secret, so it serves only to find `origin`.
+  /// The list item that the error is about, by which `Settings.locate` finds where it was set. It
+  /// may be a secret, so do not print it.
   let value: String?
   var origin: Origin?
   /// The kind of the error; nil if no `Cause` fits, as for most errors.
@@ -152,8 +154,10 @@ package enum ExitCode: Int32, Sendable {
   case unavailable = 69
   /// A system call failed: binding an address, starting a thread, or writing the output.
   case osError = 71
-  /// The command must be run again: the setup command has installed the service without a target or
-  /// a pin, or a certificate's files changed during the run.
+  /// The command must be run again. There are two causes:
+  ///
+  /// - The setup command has installed the service, but the service has no target or no pin yet.
+  /// - A certificate's files changed during the run.
   case temporaryFailure = 75
   /// A command that changes the host does not run as root.
   case noPermission = 77

@@ -22,7 +22,7 @@ package struct ConfigurationCheck {
     }
   }
 
-  /// Errors, warnings, the settings in effect if there is no error, and a verdict.
+  /// The output: errors, warnings, the settings in effect if there is no error, and a verdict.
   package var lines: [String] {
     func counted(_ lines: [String], _ noun: String) -> String {
       "\(lines.count) \(noun)\(lines.count == 1 ? "" : "s")"

@@ -24,8 +24,8 @@ package struct DaemonConfiguration {
   package let discovery: DiscoveryConfiguration
   /// How long the health check passes without an active node.
   package let healthGrace: Duration
-  /// How long the health check passes while nothing confirms the target; zero: as long as there is
-  /// a target.
+  /// How long the health check passes while neither Consul nor a probe confirms the target. With
+  /// zero, it passes as long as there is a target.
   package let healthStale: Duration
   package let hold: HoldPolicy
   /// Consul's address as configured, which the health check shows; nil if Consul is not used.
@@ -93,7 +93,8 @@ package struct DaemonConfiguration {
       options, limits: limits, workers: workers, listeners: endpoints.count,
       reservedListeners: reserved, discovery: discovery.descriptorsMax, relays: relays)
     limits.capacity.connections = connections.connections
-    // Held requests must leave slots for health checks, and for clients that get 503 at once.
+    // Held requests may take at most half of the connection slots. The rest are needed for health
+    // checks, and for clients that get 503 at once.
     limits.capacity.heldRequests = min(
       options.failover.holdMax.value, max(1, connections.connections / 2))
     self.limits = limits
@@ -118,15 +119,16 @@ package struct DaemonConfiguration {
     }
   }
 
-  /// The digest of all the operator's settings. It is part of the restart permit's stored format.
+  /// The digest of all the operator's settings, by which a quick restart detects a change. It is
+  /// part of the stored format of `RestartPermit`.
   package var settingsDigest: String {
     let variables = clientVariables.map { "\($0.name)=\($0.value)" }
     let bytes = Array((settings.arguments + variables).joined(separator: "\0").utf8)
     return sha256Text(bytes.span)
   }
 
-  /// The setup command sets this variable if only systemd knows the client port. A daemon that gets
-  /// no client socket then exits with 71, instead of listening on port 8080.
+  /// The setup command sets this variable if the client port is configured only in the socket unit.
+  /// A daemon that gets no client socket then exits with 71, instead of listening on port 8080.
   ///
   /// The name lacks the prefix `VAULT_REDIRECTOR_`, because a variable with that prefix is refused
   /// unless it names an option.

@@ -8,8 +8,8 @@ extension DiscoveryConfiguration {
     let probes = options.probes
     if let (option, urls) = probes.direct {
       if options.consul.consulHostPort != nil {
-        // `INVOCATION_ID` means that systemd runs this process. The remedy then names the unit,
-        // whose command line the operator may never have seen.
+        // systemd sets `INVOCATION_ID`. Under systemd, Consul's address may come from the unit's
+        // default `OPTIONS=`, which the operator may never have seen. So the remedy points there.
         let remedy =
           environment["INVOCATION_ID"] == nil
           ? "remove one of them"
@@ -54,9 +54,9 @@ extension DiscoveryConfiguration {
 }
 
 extension Settings {
-  /// A digest of the options that decide which nodes are found, and by which URLs. A state file
-  /// that was saved with other options could lead to another cluster. The digest, a 64-bit FNV-1a,
-  /// is part of the state file's format.
+  /// A digest of the options that decide which nodes are found, and by which URLs. The state file
+  /// stores the digest, because state that was saved with other options could lead to another
+  /// cluster. So the algorithm, 64-bit FNV-1a, is part of that file's format.
   func discoveryDigest(_ options: Options, _ environment: Environment) -> String {
     let flags: [OptionKey] = [
       .consulHostPort, .vaultAddr, .vaultSeed, .service, .datacenter,

@@ -45,7 +45,7 @@ package struct HostCheck {
     } catch {
       let failure = endpoint.cannotListen(error)
       switch (error.code, endpoint.source) {
-      // Only a warning: the service may run as another user, and systemd creates the socket's
+      // Only a warning: the service may run as another user, and systemd may create the socket's
       // directory at startup.
       case (EACCES, .unix), (ENOENT, .unix):
         warnings.append(failure.message)

@@ -1,7 +1,7 @@
 import TLS
 
-/// Starts OpenSSL without its exit handler; see `startOpenSSL`. Call this before anything uses
-/// OpenSSL, or libcurl would start it with that handler.
+/// Starts OpenSSL without its exit handler, which would free memory that other threads still use.
+/// Call this before anything uses OpenSSL, or libcurl would start OpenSSL with that handler.
 package func requireOpenSSL() throws(CommandError) {
   guard isOpenSSLStarted else {
     throw CommandError(

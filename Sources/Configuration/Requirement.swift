@@ -1,8 +1,9 @@
 import Sys
 import TLS
 
-/// A condition without which some options have no effect. Setting such an option anyway is a
-/// warning, or an error if the operator would be relying on a protection that is not there.
+/// A condition that some options need in order to have an effect, as `--log-path` needs
+/// `--access-log`. An option without effect causes a warning. It causes an error instead if the
+/// operator would be relying on a protection that is not there.
 struct Requirement {
   let isMet: Bool
   /// Completes "has no effect …".
@@ -19,9 +20,9 @@ struct Requirement {
   }
 
   static func all(_ options: Options, environment: [String: String]) -> [Requirement] {
-    // Sockets from systemd take the place of options.
     let sockets = ActivatedSocket.all(environment: environment)
-    // Only `ExecStart=` gets the sockets, so a check in `ExecStartPre=` cannot know them.
+    // systemd passes its sockets only to `ExecStart=`. So `--check-config` in `ExecStartPre=` must
+    // assume that there may be a passthrough socket.
     let areSocketsHidden = options.commands.checkConfig && environment["INVOCATION_ID"] != nil
     let mayHaveRelaySocket = areSocketsHidden || sockets.contains { $0.name == "passthrough" }
     var all = ofDiscovery(options)

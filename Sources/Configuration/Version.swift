@@ -7,7 +7,6 @@ package enum Version {
   /// What `REDIRECTOR_SOURCE_URL` was at the build. Safe: the pointer is to a string literal.
   package static let sourceURL = unsafe String(cString: build_source_url())
 
-  /// The text that `--version` prints.
   static var text: String {
     """
     vault-redirector \(number)

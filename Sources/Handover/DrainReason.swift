@@ -14,8 +14,8 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   // Found by `try-restart`, as the service.
   case credentials
   case nextWouldNotServe(String)
-  /// The next settings have no drain delay. A plain stop is then just as quick, so `try-restart`
-  /// skips discovery.
+  /// The next settings have no drain delay, so `try-restart` skips discovery. With such settings, a
+  /// plain stop is as fast as a quick restart.
   case noDrainDelay
 
   /// `check-restart` or `try-restart` could not write its marker file.
@@ -29,8 +29,9 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   /// The daemon is already draining, and a load balancer may have noticed.
   case drainHasBegun
 
-  /// This text avoids the word "drain". A stop drains only if the running daemon has a
-  /// `--drain-delay`, and the `ExecStop=` commands cannot know whether it has.
+  /// The start of the log line. It avoids the word "drain", because a stop drains only if the
+  /// running daemon has a `--drain-delay`. The `ExecStop=` commands cannot see that daemon's
+  /// settings.
   package static let heading = "this restart is a plain stop and start"
 
   package var description: String {

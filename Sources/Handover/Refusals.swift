@@ -11,9 +11,9 @@ import Sys
 package struct Refusals: Equatable, Sendable {
   package static let path = "/run/vault-redirector.refusals"
   private static let versionLine = "# vault-redirector refusals, version 1"
-  /// One line for each of the six kinds of source file, one for a left-over journal, and one for a
-  /// missing environment file. The lines are limited because the status page, which shows them, has
-  /// a size limit.
+  /// The status page shows the lines, and has a size limit. Eight lines are enough: one for each of
+  /// the six kinds of source file, one for a left-over journal, and one for a missing environment
+  /// file.
   private static let linesMax = 8
   package static let lineBytesMax = 1500
 
@@ -28,7 +28,7 @@ package struct Refusals: Equatable, Sendable {
   }
 
   /// Reads the file. If it is unreadable or has another version, the result is one line that says
-  /// so. Such a file makes the unit's reload fail, so it must not look empty.
+  /// so. Such a file still makes the unit's reload fail, and an empty result would hide the cause.
   package init(readFrom path: String) {
     do {
       let lines = try FileContents(path: path, bytesMax: 64 << 10).text.split(separator: "\n")

@@ -4,18 +4,20 @@ package import Sys
 /// The marker files by which the unit's `ExecStop=` commands allow the daemon a quick restart. Like
 /// `Refusals`, they are in this module because both `Operator` and `Daemon` use them.
 ///
-/// 1. Before the setup command restarts the service with tested settings, it leaves `verified`.
-/// 2. `check-restart`, as root, leaves `request` if the unit is restarting and can start at once.
-/// 3. `try-restart`, as the service, removes both markers. It leaves `permit` only if there was a
-///    request, and the next daemon would start and find a target.
-/// 4. The daemon takes the permit when it gets the signal to stop.
+/// 1. If the setup command restarts the service with tested settings, it first writes `verified`.
+/// 2. `check-restart`, as root, writes `request` if the unit is restarting and can start at once.
+/// 3. `try-restart`, as the service's user, removes both markers. It writes `permit` only if there
+///    was a `request`, and the next daemon would start and find a target.
+/// 4. The daemon reads and removes `permit` when it gets the signal to stop.
 ///
 /// Without a permit the daemon drains, so a failure at any step is safe.
 ///
-/// The markers are in the runtime directory, and are named `restart-request-ID`,
-/// `restart-verified-ID` and `restart-permit-ID`. ID is systemd's invocation ID of the running
-/// daemon. In an upgrade, the new release writes the markers for the old daemon, so the names are a
-/// stored format. The markers are written outside any transaction, because a boot discards them.
+/// The markers are in the unit's runtime directory. A boot discards them, so they are written
+/// outside any transaction.
+///
+/// They are named `restart-request-ID`, `restart-verified-ID` and `restart-permit-ID`, where ID is
+/// systemd's invocation ID of the running daemon. In an upgrade, the new release writes the markers
+/// for the old daemon, so the names are a stored format.
 package struct RestartHandover {
   package enum Marker: String {
     case request, verified, permit

@@ -1,8 +1,9 @@
-/// Tells the daemon that its successor will start at once, and with which settings.
+/// The file that allows the daemon a quick restart, because the next daemon will start at once. Its
+/// text has one of two forms, where 1 is the format's version:
 ///
-/// The text is `1 DIGEST`, where 1 is the version and DIGEST is the digest of the next settings.
-/// The daemon drains if its own settings have another digest. If the setup command has tested the
-/// next settings, the text is `1 verified`, and the settings may differ.
+/// - `1 DIGEST`, with the digest of the next daemon's settings. The daemon still drains if its own
+///   settings have another digest.
+/// - `1 verified`, if the setup command has tested the next settings. They may then differ.
 ///
 /// In an upgrade, the new release writes the permit for the old daemon, so the text and the digest
 /// are a stored format.

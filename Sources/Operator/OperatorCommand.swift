@@ -5,9 +5,9 @@ import Sys
 /// systemd units use this flag, as do the scripts such as `vault-redirector-setup`. They ship in
 /// one package with the program, so the flag is not a stable interface.
 ///
-/// This module has the commands that run once and exit. `Setup`, `Source` (the sync),
-/// `Certificates` (the install command), `Diagnose` and `Restart` are the folders of the commands.
-/// `Host`, `Systemd` and `Transaction` have what they share.
+/// This module has the commands that run once and exit. They are in the folders `Setup`, `Source`
+/// (the sync), `Certificates` (the install command), `Diagnose` and `Restart`. The folders `Host`,
+/// `Systemd` and `Transaction` have the code that the commands share.
 package struct OperatorCommand {
   private static let flag = "--operator"
 

@@ -38,8 +38,8 @@ struct FailoverOptions: ParsableArguments {
     return .exactly(hold.value)
   }
 
-  /// `--stale-limit`, raised to 2 s unless it is 0. Consul's blocking queries last up to half of
-  /// the limit, and a shorter limit could expire between two queries.
+  /// `--stale-limit`, raised to at least 2 s unless it is 0. A shorter limit could expire between
+  /// two of Consul's blocking queries, each of which lasts up to half of the limit.
   var effectiveStaleLimit: Duration {
     staleLimit.value == .zero ? .zero : max(staleLimit.value, .seconds(2))
   }

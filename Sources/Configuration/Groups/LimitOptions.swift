@@ -33,7 +33,7 @@ struct LimitOptions: ParsableArguments {
   @Option("Maximum size of a request body; a larger one closes the connection.")
   var maxBody = ByteSize<0, 0>(value: Int(defaults.bodyBytesMax))
 
-  /// Sets every limit except the number of connections, which `ConnectionBudget` calculates later.
+  /// Applies these options, except `--max-connections`, which `ConnectionBudget` handles later.
   func apply(to limits: inout FrontendLimits) {
     if let backlog { limits.capacity.backlog = Int32(clamping: backlog.value) }
     limits.capacity.connectionsPerClient = maxConnectionsPerIp.value

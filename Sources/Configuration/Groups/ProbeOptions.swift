@@ -41,8 +41,8 @@ struct ProbeOptions: ParsableArguments {
   func settings(_ environment: Environment) throws(DiscoveryError) -> ProbeSettings {
     let security = try OutboundSecurity.vault(
       environment: environment, authorityFile: vaultCacert?.path)
-    // Check the variable itself for a port: `security` has already dropped the port, and any IPv6
-    // brackets.
+    // Refuse a server name with a port. Look at the variable itself, because `security` has already
+    // dropped the port and any IPv6 brackets.
     let variables = ["BAO_TLS_SERVER_NAME", "VAULT_TLS_SERVER_NAME"]
     if let variable = variables.first(where: { environment[$0] != nil }),
       let name = environment[variable], name.contains(":"), !name.hasSuffix("]")

@@ -11,7 +11,6 @@ struct FlagSpec: Sendable {
   static let variablePrefix = "VAULT_REDIRECTOR_"
   static let consulAddress = FlagSpec(key: .consulHostPort, kind: .single(String.self))
 
-  /// All flags by their long names.
   static let all: [String: FlagSpec] = {
     let groups = Mirror(reflecting: Options()).children.compactMap { $0.value as? any Group }
     let declared = groups.flatMap { $0.members }.compactMap { label, value in
@@ -21,9 +20,9 @@ struct FlagSpec: Sendable {
     return Dictionary(uniqueKeysWithValues: flags.map { ($0.name, $0) })
   }()
 
-  /// The short flags, which are those of the Python vault-redirector 0.2.0. Only these flags may
-  /// also be abbreviated. ArgumentParser does not expose short names, so a test compares this table
-  /// with `--help`.
+  /// The short flags, which are those of the Python vault-redirector 0.2.0. Only their long names
+  /// may be abbreviated, as in `--poll`. ArgumentParser does not expose short names, so a test
+  /// compares this table with `--help`.
   static let letters: [Character: OptionKey] = [
     "h": .help, "v": .verbose, "l": .logDisable, "V": .version, "S": .https,
     "I": .ip, "p": .pollInterval, "P": .port, "c": .certPath, "k": .keyPath,

@@ -1,22 +1,23 @@
 import Sys
 
 /// An argument that seems to contain several arguments, as when `ExecStart=` has `${OPTS}`, which
-/// systemd does not split. This is only a guess, so it may explain an error but never causes one.
+/// systemd does not split. A valid value can look the same, so this type only explains errors, and
+/// never causes one.
 struct JoinedArgument {
   /// The flag that the argument begins with or follows; nil if there is no known one.
   private let flag: String?
   private let firstWord: String
 
   /// - Parameter arguments: one option with its value, or Consul's address.
-  /// - Returns: nil unless a later word in one of them looks like an option.
+  /// - Returns: nil unless an argument has an option after its first word, as in `"-S -v"`.
   init?(withLaterOption arguments: ArraySlice<String>) {
     let laterWords = arguments.flatMap { Self.words(of: $0).dropFirst() }
     guard laterWords.contains(where: Self.isOption) else { return nil }
     self.init(arguments)
   }
 
-  /// For arguments that the parser has rejected. Here an option without `=` that is followed by any
-  /// word counts as joined too, such as `-S 127.0.0.1:8500`.
+  /// Examines arguments that the parser has rejected, and so needs less evidence. An option without
+  /// `=` counts as joined if any word follows it in the same argument, as in `"-S 127.0.0.1:8500"`.
   init?(invalid arguments: ArraySlice<String>) {
     let words = Self.words(of: arguments.first ?? "")
     guard words.count > 1, Self.isOption(words[0]), !words[0].contains("=") else {
@@ -40,8 +41,9 @@ struct JoinedArgument {
       + "instead of ${OPTS}"
   }
 
-  /// Replaces the error's message, which may quote a secret, with `explanation`. The guess may be
-  /// wrong, so the error's own cause is appended if it has a fixed text.
+  /// Replaces the error's message, which may quote a secret, with `explanation`. The argument may
+  /// not be joined after all. So this appends the original cause, if that can be described without
+  /// quoting the value.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
     explained.message = explanation
@@ -58,8 +60,9 @@ struct JoinedArgument {
     }
   }
 
-  /// Parses the first word alone, and returns its option's name if that is unknown. The error for
-  /// the whole argument could mislead: the parser also calls `"-S -v"` and `"--poll 7"` unknown.
+  /// The option in the first word, if that option is unknown; otherwise nil. This parses the word
+  /// alone, because the parser reports an unknown option even for valid options that are joined, as
+  /// in `"-S -v"` or `"--poll 7"`.
   private var unknownOption: String? {
     var words: ArraySlice = [firstWord]
     do {

@@ -61,7 +61,6 @@ package enum OptionKey: String, CaseIterable, CustomStringConvertible, Sendable 
 
   var flag: FlagSpec { FlagSpec.all[name] ?? .consulAddress }
 
-  /// The name of its environment variable, if it has one.
   package var variable: String? { self == .consulHostPort ? nil : flag.variable }
 
   package var isList: Bool { flag.isList }

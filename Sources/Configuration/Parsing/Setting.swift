@@ -19,7 +19,7 @@ enum Origin: Equatable {
 /// One valid value of one flag, and where it was written.
 package struct Setting: Equatable {
   package let key: OptionKey
-  /// Nil for a boolean or a counter.
+  /// Nil for a boolean, or for a counter such as `-v`.
   package var value: String?
   /// A boolean that is false, or a counter that is 0.
   package var isOff = false
@@ -30,7 +30,7 @@ package struct Setting: Equatable {
     _ token: Token, from origin: Origin, in context: ValueContext
   ) throws(CommandError) -> [Setting] {
     let key = token.flag.key
-    // A boolean flag and a counter are written like a `Boolean`.
+    // Boolean flags and counters, such as `-v`, have no value type, so use the rules of `Boolean`.
     let type = token.flag.valueType ?? Boolean.self
     guard let written = token.value ?? type.implicitValue else {
       throw .usage(key, "needs a value")
@@ -100,8 +100,8 @@ private struct WrittenValue {
   }
 
   func invalid(_ item: String, expected: String, hint: String?) -> CommandError {
-    // A text with `@` may be a URL with a password. `quoted` hides the password, but needs the
-    // whole text: if the password has a comma, one item could be a part of it without the `@`.
+    // A text with `@` may be a URL with a password, which `quoted` hides by looking for the `@`. A
+    // comma in the password would give an item without the `@`, so quote the whole text instead.
     let shown = quoted(text.contains("@") ? text : item)
     let remedy = leftoverSyntax(in: text) ?? hint
     return .usage(key, "expected \(expected), got \(shown)" + (remedy.map { "; \($0)" } ?? ""))

@@ -18,12 +18,14 @@ package struct Settings {
   /// The settings in effect, those from the environment first.
   package private(set) var all: [Setting] = []
   private(set) var errors: [CommandError] = []
-  /// The error for an unknown or empty variable, or for an invalid boolean or counter in a
-  /// variable. It is a usage error even with `--check-config`.
+  /// The error for a `VAULT_REDIRECTOR_*` variable that is unknown or empty, or has an invalid
+  /// boolean or count. Unlike other errors, it gives the exit code `usage` even with
+  /// `--check-config`.
   private(set) var environmentError: CommandError?
   package private(set) var warnings: [String] = []
   package let environment: [String: String]
-  /// Settings whose value seems to have swallowed further options.
+  /// Settings whose value seems to contain further options, because they were passed as one
+  /// argument.
   private var joined: [(setting: Setting, argument: JoinedArgument)] = []
   private let files: Files
   let context: ValueContext
@@ -87,7 +89,6 @@ package struct Settings {
     self[.proxyProtocol]?.value.map { Boolean(argument: $0)?.value != false } ?? false
   }
 
-  /// False with `--cert-watch off`.
   package var watchesCredentials: Bool {
     values(of: .certWatch).last.flatMap { Boolean(argument: $0)?.value } ?? true
   }
@@ -117,15 +118,16 @@ package struct Settings {
     all.first { $0.origin == .variable(variable) }?.key
   }
 
-  /// The settings in one canonical spelling. The restart permit stores their digest.
+  /// The settings in one canonical spelling. A quick restart compares their digest to detect a
+  /// change, so the spelling is a stored format.
   var arguments: [String] {
     let options = all.filter { !$0.isOff && $0.key != .consulHostPort }
     return options.map { $0.key.name + ($0.value.map { "=" + $0 } ?? "") }
       + (self[.consulHostPort]?.value.map { ["--", $0] } ?? [])
   }
 
-  /// Adds the setting's origin to an error that was found after parsing, if that origin is
-  /// unambiguous.
+  /// Prefixes an error that was found after parsing with the variable or `@FILE` line of its
+  /// setting. Adds no prefix if the setting is ambiguous.
   package func locate(_ found: CommandError) -> CommandError {
     let error = explainingJoinedArgument(found)
     let named = error.flags.flatMap { flag in all.filter { $0.key.name == flag } }
@@ -138,7 +140,8 @@ package struct Settings {
     return located
   }
 
-  /// Explains an error that was found after parsing, if a `JoinedArgument` may have caused it.
+  /// Explains an error that was found after parsing, if the cause may be that several options were
+  /// passed as one argument.
   package func explainingJoinedArgument(_ error: CommandError) -> CommandError {
     let inEffect = joined.filter { all.contains($0.setting) }
     if let own = inEffect.first(where: { error.flags.contains($0.setting.key.name) }) {
@@ -173,6 +176,8 @@ package struct Settings {
     }
   }
 
+  /// Checks whether several options were passed as one argument; see `JoinedArgument`.
+  ///
   /// - Parameters:
   ///   - arguments: the arguments that were just parsed.
   ///   - firstError: the index in `errors` of their first error, if they have any.
@@ -274,7 +279,7 @@ package struct Settings {
   }
 }
 
-/// Whether Kubernetes has set this variable, as it does for a Service whose name begins with
+/// Whether this looks like a variable that Kubernetes sets for a Service whose name begins with
 /// vault-redirector: `…_SERVICE_HOST`, `…_SERVICE_PORT_HTTPS`, `…_PORT=tcp://10.0.0.1:8080`,
 /// `…_PORT_443_TCP_ADDR`.
 private func isKubernetesServiceLink(_ name: String, _ value: String) -> Bool {

@@ -1,7 +1,7 @@
 import Sys
 
 /// A flag with its value as written. The syntax is that of argparse, which the Python
-/// vault-redirector 0.2.0 used. ArgumentParser does not accept all of it: `-SP8443`, `--poll 7`.
+/// vault-redirector 0.2.0 used. ArgumentParser would reject forms such as `-SP8443` and `--poll 7`.
 struct Token {
   let flag: FlagSpec
   var value: String?
@@ -27,8 +27,8 @@ struct Token {
     return tokens
   }
 
-  /// Whether a word looks like an option. `-1` and `-----BEGIN` count as values, so that their
-  /// errors name the flag before them.
+  /// Whether a word looks like an option. `-1` and `-----BEGIN` count as values. The error for such
+  /// a word then names the flag that it follows, instead of an unknown option.
   static func isOption(_ word: String) -> Bool {
     if word.prefix(2).contains(where: isTypographicDash) { return true }
     guard word.hasPrefix("-"), word != "-" else { return false }
@@ -61,8 +61,8 @@ struct Token {
 
   private func acceptsValue(_ next: String) -> Bool {
     if Self.isOption(next) { return false }
-    // A boolean's value is optional, so it must not swallow Consul's address, which always has a
-    // colon.
+    // A boolean's value is optional, so the next word may be Consul's address instead. That address
+    // always has a colon.
     return switch flag.kind {
     case .counter: false
     case .boolean: Boolean(argument: next) != nil
@@ -75,8 +75,8 @@ struct Token {
   private static func long(_ word: String) throws(CommandError) -> Token {
     let name = String(word.prefix { $0 != "=" })
     let matches = FlagSpec.letters.values.map(\.name).filter { $0.hasPrefix(name) }
-    // `--check` does not abbreviate `--checkid`: the operator may mean `--check-config`, and would
-    // start a server by mistake.
+    // Do not accept `--check` as short for `--checkid`. The operator may mean `--check-config`, and
+    // would start a server by mistake.
     let isAbbreviation = matches.count == 1 && !OptionKey.checkConfig.name.hasPrefix(name)
     guard let flag = FlagSpec.all[name] ?? (isAbbreviation ? FlagSpec.all[matches[0]] : nil) else {
       let shown = String(name.prefix { !$0.isWhitespace })

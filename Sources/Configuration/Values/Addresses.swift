@@ -46,7 +46,6 @@ enum ListenAddress: OptionValue {
   }
 }
 
-/// A `ListenAddress` that is not a Unix socket.
 struct TCPAddress: OptionValue {
   static let valueName = ListenAddress.valueName
   static let expected =

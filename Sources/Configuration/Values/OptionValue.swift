@@ -11,7 +11,8 @@ protocol OptionValue: ExpressibleByArgument, Declarable, Sendable {
   static var implicitValue: String? { get }
   /// Whether a value may contain spaces. If not, white space separates the items of a list.
   static var mayContainSpaces: Bool { get }
-  /// Whether a value may contain commas. If so, commas separate list items only in a variable.
+  /// Whether a value may contain commas. Even then, commas separate the items of a list in an
+  /// environment variable.
   static var mayContainCommas: Bool { get }
 
   /// Whether `text` is one value exactly as it stands, which must be neither trimmed nor split.
@@ -51,7 +52,6 @@ struct ValueContext {
 
   func isFile(_ path: String) -> Bool { fileExists(resolve(path)) }
 
-  /// Resolves a relative path against `workingDirectory`.
   func resolve(_ path: String) -> String {
     guard let workingDirectory, !path.hasPrefix("/") else { return path }
     return workingDirectory + (workingDirectory.hasSuffix("/") ? "" : "/") + path

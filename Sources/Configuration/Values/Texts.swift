@@ -7,7 +7,6 @@ extension String: OptionValue {
   static let expected = "text"
 }
 
-/// A file to read.
 struct InputFile: OptionValue {
   static let valueName = "file"
   static let expected = "a file path"
@@ -36,7 +35,6 @@ struct InputFile: OptionValue {
   }
 }
 
-/// A file to write.
 struct OutputFile: OptionValue {
   static let valueName = "file"
   static let expected = "a writable path, which a systemd credential is not"

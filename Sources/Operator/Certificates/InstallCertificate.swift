@@ -7,12 +7,13 @@ import TLS
 ///
 /// This folder has the steps of replacing a pair, some of which a sync and the setup command share.
 /// `CertificateSlot` picks the paths, `ReplacementCheck` checks the pair, `PairInstallation` plans
-/// the writes, and `ReadTrial` tests that the service can read the result. The *key's group* is
-/// `Layout.group`, through which the service normally reads its files. A *wrapper* is a program
-/// that `ExecStart=` runs in order to start the daemon.
+/// the writes, and `ReadTrial` tests that the service can read the result. In this folder:
 ///
-/// In these cases the command can succeed without a warning, although the service keeps its old
-/// certificate or cannot start again:
+/// - The *key's group* is `Layout.group`, through which the service normally reads its files.
+/// - A *wrapper* is a program that `ExecStart=` runs in order to start the daemon.
+///
+/// Known limits: in these cases the command can succeed without a warning, although the service
+/// keeps its old certificate or cannot start again.
 ///
 /// - The unit is not named `vault-redirector.service`, as with a template's instance.
 /// - A wrapper script is itself named `vault-redirector`.
@@ -21,8 +22,10 @@ import TLS
 /// - The service runs as root without `CAP_DAC_OVERRIDE`, and another user runs this command and so
 ///   owns the new files.
 ///
-/// A user other than root can get exit code 71 if an installed file has a group that this user is
-/// not in. Without D-Bus, such a user cannot see the service's `User=` or its drop-ins.
+/// A non-root user has two more limits:
+///
+/// - The command can exit with 71 if an installed file has a group that the user is not in.
+/// - Without D-Bus, the command cannot see the service's `User=` or its drop-ins.
 struct InstallCertificate {
   /// What to do after editing the unit. The restart is needed because the running daemon keeps its
   /// old user, groups and environment, and so may not see the new pair.
@@ -137,8 +140,8 @@ struct InstallCertificate {
           "warning: \(service.name) has changed on disk, and the files' access follows the unit that "
             + "systemd has loaded; \(Self.stepsAfterUnitChange)")
       }
-      // If a file of the pair is new, an unreadable pair causes just a warning. A script may give
-      // the service access afterwards.
+      // If this command creates a file, only warn when the service cannot read the pair. The
+      // operator's script may set the new file's permissions afterwards.
       let isBinding = refusesUnreadable && !installation.createsFile
       let trial = ReadTrial(
         service: service, installation: installation, isBinding: isBinding, host: host)
@@ -150,9 +153,9 @@ struct InstallCertificate {
         "\(link) was a symbolic link, and is now a file: later changes of its target no longer reach "
           + "the service")
     }
-    // Print the serial number, so that the operator notices if the wrong files were given. For
-    // example, a rejected rotation does not update the `~` backups, so they have an older
-    // certificate than the operator may expect.
+    // Print the serial number, so that the operator notices a wrong certificate. For example, the
+    // operator may install the `~` backups to undo a rotation that was in fact rejected. That
+    // undoes the rotation before it instead.
     if let leaf = CertificateFacts.ofLeaf(in: chain) {
       host.say("serial=\(leaf.serial), valid until \(WallClock.text(leaf.notAfter))")
     }

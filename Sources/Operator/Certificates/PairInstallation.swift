@@ -1,12 +1,13 @@
 import Configuration
 
-/// The file changes that install a new pair in a slot, for the install command, a sync and the
-/// setup command. The previous pair is kept as `FILE~`, so that the operator can go back to it. An
-/// incomplete or damaged pair gets numbered backups instead, and leaves the `~` files alone.
+/// The file changes that install a new pair, for the install command, a sync and the setup command.
 ///
-/// The new files usually belong to root and the key's group (`Layout.group`). If the service is
-/// outside that group, each file keeps its permissions instead. `ReplacedFile` has the exceptions,
-/// such as permissions that would let someone new read a private key.
+/// The previous pair is kept as `FILE~`, so that the operator can go back to it. If the previous
+/// pair is incomplete or damaged, it gets numbered backups instead, and the `~` files stay.
+///
+/// The new files usually belong to root and `Layout.group`, through which the service reads them.
+/// If the service is outside that group, each file keeps its old permissions instead.
+/// `ReplacedFile` has the exceptions, such as permissions that would expose a private key.
 struct PairInstallation {
   /// A file that should keep its permissions (see `keepsAccess`), but cannot.
   struct ChangedAccess {
@@ -20,14 +21,15 @@ struct PairInstallation {
   private(set) var changedAccess: [ChangedAccess] = []
   /// The paths that are symbolic links now, and will be replaced by regular files.
   private(set) var replacedLinks: [String] = []
-  /// The files for `ReadTrial` to test, changed or not: those that the service must open although
-  /// it is not in the key's group (`Layout.group`).
+  /// The files that should keep their permissions, because the service is outside `Layout.group`.
+  /// `ReadTrial` tests whether the service can open them, even if they do not change.
   let pathsToTry: [String]
   /// Whether a file of the pair does not exist yet.
   let createsFile: Bool
 
-  /// - Parameter keepsAccess: Whether the files should keep their permissions, because the service
-  ///   is neither root nor in the key's group.
+  /// - Parameter keepsAccess: Whether the files should keep their permissions. Pass true if the
+  ///   service is neither root nor in `Layout.group`, and so could not read a file with the
+  ///   defaults.
   init(
     chain: [UInt8], key: [UInt8], in slot: CertificateSlot, keepsAccess: Bool, on host: any Host
   ) throws(CommandError) {
@@ -53,9 +55,9 @@ struct PairInstallation {
 
     let isInstalled = files.allSatisfy { $0.old?.bytes == $0.newBytes }
     if isInstalled {
-      // The pair is already installed, so rewrite a file only to repair its group and mode. Skip
-      // the files that keep their permissions: their service is not in the key's group, so the
-      // repair would not help.
+      // The pair is already installed, so rewrite a file only to give it `Layout.group` and mode
+      // 640. That would not help a service outside the group, so skip the files that keep their
+      // permissions.
       files.removeAll { $0.keepsAccess || $0.newPermissions != nil }
       if files.allSatisfy({ host.isReadableByService($0.path) }) { return }
     } else if host.canLoad(slot) {

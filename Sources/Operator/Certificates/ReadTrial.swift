@@ -6,16 +6,16 @@ import Sys
 /// its unit (`UnitCopy`). Owners, modes, ACLs, capabilities and the sandbox all affect access, so
 /// only the kernel can tell.
 ///
-/// The temporary unit has the service's user, groups and capabilities, and most of its sandbox. It
-/// lacks the mounts of `StateDirectory=` and similar settings, the credentials, the AppArmor
-/// profile and `ExecStartPre=`. It also skips any wrapper that changes the user. So the trial can
-/// fail wrongly, as for a unit that runs `chown` on the pair before it starts. The operator then
-/// needs `--force`.
+/// The temporary unit has the service's user, groups and capabilities, and most of its sandbox.
+/// Known limits:
 ///
-/// If no temporary unit can run, each file whose permissions change gets a warning. On a host
-/// without D-Bus, a user other than root cannot query the unit, and so gets no warning.
+/// - That unit lacks `ExecStartPre=`, the credentials, the AppArmor profile, the mounts of settings
+///   such as `StateDirectory=`, and any wrapper that changes the user. So the trial can fail
+///   wrongly, as when `ExecStartPre=` runs `chown` on the pair. The operator then needs `--force`.
+/// - If no temporary unit can run, each file whose permissions change gets a warning instead.
+/// - Without D-Bus, a non-root user cannot query the unit, and so gets no warning.
 struct ReadTrial {
-  /// The service's unit, whose user is neither root nor in the key's group.
+  /// The service's unit. Its user is neither root nor in `Layout.group`, the group of new files.
   let service: SystemdUnit
   let installation: PairInstallation
   /// Whether an unreadable file fails the installation. If false, it only causes a warning.
@@ -88,7 +88,7 @@ struct ReadTrial {
     }
   }
 
-  /// The remedy is to add the service to the key's group. Repeating the install command then gives
+  /// The remedy is to add the service to `Layout.group`. Repeating the install command then gives
   /// the files that group, and the restart puts the daemon in the group.
   private var remedy: String {
     "add SupplementaryGroups=\(host.layout.group) to the unit, "

@@ -18,9 +18,9 @@ struct RenewalRequest {
   let chain: String
   let key: String
   let isForced: Bool
-  /// Whether certbot or lego runs the command. Such a hook rejects only a pair that is worse than
-  /// the current pair, because nobody watches a hook, and certbot never retries one. A manual run
-  /// reports every fault.
+  /// Whether certbot or lego runs the command as a hook. Nobody watches a hook, and certbot never
+  /// retries it, so a rejection could let the certificate expire. A hook therefore rejects only a
+  /// pair that is worse than the current pair. A manual run is stricter.
   private let isHook: Bool
 
   var caller: PairDecision.Caller { isHook && !isForced ? .hook : .command(isForced: isForced) }

@@ -7,13 +7,13 @@ import TLS
 struct ReplacedFile {
   let path: String
   let newBytes: [UInt8]
-  /// Whether the file should keep its permissions, because the service is neither root nor in the
-  /// key's group (`Layout.group`).
+  /// Whether the file should keep its permissions. By default it gets `Layout.group`, which does
+  /// not help a non-root service outside that group.
   let keepsAccess: Bool
   /// Nil if there is no such file yet.
   let old: ExistingFile?
   /// The permissions of the backup and of the new file. In both properties, nil stands for the
-  /// default: the key's group and mode 640.
+  /// default: `Layout.group` and mode 640.
   private var backupPermissions: Permissions?
   private(set) var newPermissions: Permissions?
   /// Why the file cannot keep its permissions although `keepsAccess` is set.
@@ -40,9 +40,9 @@ struct ReplacedFile {
     }
   }
 
-  /// If the key's file keeps its permissions but had no private key before, removes its ACL and the
-  /// access of "others". Users who could read a placeholder or a chain there are not meant to read
-  /// a key.
+  /// Protects a private key that goes into a file that had no key before, such as a placeholder. If
+  /// that file keeps its permissions, it loses its ACL and the access of "others". Those users
+  /// could read the old content, but are not meant to read a key.
   mutating func protectFirstKey() {
     guard let old, let newPermissions, !containsPrivateKey(old.bytes) else { return }
     setPermissions(to: newPermissions.ownerAndGroupOnly, because: "it had no private key before")
@@ -52,24 +52,25 @@ struct ReplacedFile {
   /// The chain's own permissions are often world-readable, and would expose the key.
   mutating func protectKey(like keyFile: ReplacedFile) {
     guard containsPrivateKey(newBytes) else { return }
-    // The key's file may have a loose mode, and rely on its directory for protection. So if the
-    // chain is in another directory, only its owner gets access.
+    // A key's file that keeps its permissions may have a loose mode, and rely on a private
+    // directory. So a chain in another directory gets only the owner's bits of that mode.
     let isBeside = parentDirectory(of: path) == parentDirectory(of: keyFile.path)
     let permissions = isBeside ? keyFile.newPermissions : keyFile.newPermissions?.ownerOnly
     setPermissions(to: permissions, because: "the new chain's file has a private key")
   }
 
-  /// Sets `newPermissions`, and records `reason` as the obstacle if they differ from the old ones.
-  /// Owner root with mode 600 is replaced by the default, because such a file could be renamed to
-  /// pass for a journal. See `Permissions.isRootsPrivate`.
+  /// Sets `newPermissions`. If they differ from the old permissions, `obstacle` gets `reason`.
+  ///
+  /// Owner root with mode 600 is replaced by the default permissions. A rollback trusts any journal
+  /// with that owner and mode, so another user could forge a journal by renaming such a file.
   private mutating func setPermissions(to permissions: Permissions?, because reason: String) {
     newPermissions = permissions?.isRootsPrivate == true ? nil : permissions
     let isKept = newPermissions != nil && newPermissions == old?.permissions
     obstacle = isKept ? nil : obstacle ?? reason
   }
 
-  /// The change that saves the old content at `backupPath`, or nil if the file is new. If the file
-  /// is a symbolic link, the backup gets the key's group and mode 640, whatever the target's mode.
+  /// The change that saves the old content at `backupPath`, or nil if the file is new. The backup
+  /// of a symbolic link gets `Layout.group` and mode 640, whatever the mode of the linked file.
   func backup(at backupPath: String) -> FileChange? {
     guard let old else { return nil }
     let access = backupPermissions.map(FileContent.Access.exactly) ?? .keyGroupOnly

@@ -5,8 +5,9 @@ package import TLS
 /// `--check-replacement`: prints whether the configured certificates can replace the current one,
 /// at `currentPath`.
 ///
-/// The exit code is that of the install command when run by hand. The last line is for scripts, and
-/// says what that command would do as a certbot or lego hook, which is more lenient.
+/// The exit code is the one that the install command would give an operator. The last line, such as
+/// `renewal: install`, is for scripts. It says what the install command would do as a certbot or
+/// lego hook, where that command is more lenient.
 package func printReplacementCheck(
   _ tls: TLSConfiguration, currentPath: String, isClientCertificate: Bool
 ) throws(CommandError) -> ExitCode {
@@ -83,8 +84,8 @@ struct ReplacementCheck {
   private mutating func report(_ decision: PairDecision) {
     actions.append(decision.action)
     lines += decision.warnings.map { "warning: \($0)" }
-    // `wait` means that the pair will soon be valid. A hook installs such a pair, so the pair's
-    // faults are only warnings.
+    // `wait` means that the pair will soon be valid, and that a certbot or lego hook installs it.
+    // Its faults are then only warnings.
     var isPairRejected = true
     if case .wait = decision.action { isPairRejected = false }
     let faults = decision.objections + decision.tolerated

@@ -6,8 +6,8 @@ import Discovery
 /// so advice changes neither the report's status nor the exit code. The properties are the JSON
 /// keys.
 ///
-/// The setup command prints advice too, except in a dry run. A plain `--diagnose` gives only the
-/// advice on the passthrough port.
+/// The setup command prints advice too, except in a dry run. `vault-redirector --diagnose`, run
+/// directly, gives only the advice on the passthrough port.
 struct Advice: Codable, Equatable {
   /// A stable name for scripts.
   let check: String
@@ -97,8 +97,8 @@ struct Advice: Codable, Equatable {
 }
 
 extension Advice {
-  /// The advice on a passthrough setting. Each remedy changes both Vault and the redirectors, and
-  /// says which comes first, because the wrong order would fail calls.
+  /// The advice on a passthrough setting. Each remedy changes both Vault and the redirectors. It
+  /// says which to change first, because requests would fail in the wrong order.
   init(_ tradeOff: PassthroughTradeOff) {
     switch tradeOff {
     case .noProxyHeader:

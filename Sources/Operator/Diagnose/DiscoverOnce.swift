@@ -9,12 +9,13 @@ func discoverOnce(_ configuration: DaemonConfiguration, timeLimit: Duration = .s
   -> NodeTable
 {
   var discovery = configuration.discovery
-  // This command binds no port, but must exclude the daemon's own addresses as the daemon would.
+  // The daemon excludes a node at an address on which the daemon itself listens. This command binds
+  // no port, so pass it those addresses.
   discovery.targets.listeners = configuration.endpoints.map(\.address)
   if let path = configuration.stateFile {
     discovery.saved = SavedState.read(path, or: discovery.saved, log: .silent).withoutTarget
   }
-  // Probing many nodes needs many file descriptors. If the limit cannot be raised, the table names
+  // Probing many nodes needs many file descriptors. If the limit cannot be raised, the result names
   // the nodes that were not probed.
   try? FileDescriptor.raiseLimit()
   return discoverNodes(discovery, log: .silent, timeLimit: timeLimit)

@@ -5,8 +5,10 @@ import Sys
 /// Visits the redirect's `Location` as an ordinary client on this host would, and checks its
 /// address, connection, certificate and health.
 ///
-/// An unknown CA is only a warning if no CA is configured. A certificate for another name is only a
-/// warning if `VAULT_TLS_SERVER_NAME` is set and clients can use the passthrough port.
+/// Two faults of the node's certificate are only warnings:
+///
+/// - An unknown CA, if no CA is configured.
+/// - Another name, if `VAULT_TLS_SERVER_NAME` is set and clients can use the passthrough port.
 struct LocationCheck: DiagnosticCheck {
   /// A reserved name (RFC 6761) to send as `Host`, to detect a proxy that routes by that header. A
   /// proxy has no route for the name, while Vault accepts any name.
@@ -48,8 +50,9 @@ struct LocationCheck: DiagnosticCheck {
       let remedy = "add the name to DNS, or \(otherTarget)"
       return [.fail("location_address", "cannot resolve \(error.reason)", remedy: remedy)]
     case .success(var addresses):
-      // If the target's name resolves only to loopback here, first try the address that the probes
-      // use. Remote clients do not have this host's /etc/hosts, so they connect to that address.
+      // This host's /etc/hosts may map the target's name to loopback, which remote clients would
+      // not see. So if the name resolves only to loopback, first try the address that the probes
+      // use.
       let probed = table.status.targetAddresses.first.flatMap {
         SocketAddress(numeric: $0, port: 0)
       }
@@ -202,7 +205,8 @@ struct LocationCheck: DiagnosticCheck {
 }
 
 extension RedirectTarget {
-  /// Whether the host is a name that clients may resolve differently from this host.
+  /// Whether the target has a DNS name, which clients may resolve differently than this machine
+  /// does. False for an IP address and for `localhost`.
   var dependsOnResolver: Bool {
     SocketAddress(numeric: host, port: 0) == nil && host.lowercased() != "localhost"
   }

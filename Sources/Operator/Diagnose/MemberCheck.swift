@@ -46,8 +46,8 @@ struct MemberCheck {
 
   /// The remedy for a standby that is excluded because of its address, and otherwise nil.
   ///
-  /// Other exclusions get no warning here. A healthy site can have Consul instances that lack a
-  /// required tag or the `--checkid` check, and a node of another cluster has its own warning.
+  /// Other exclusions get no warning here. It can be normal for a Consul instance to lack a
+  /// required tag or the `--checkid` check. A node of another cluster has its own warning.
   private var standbyRemedy: String? {
     guard node.state != .active, case .address = node.exclusion else { return nil }
     return "it would get no client as the leader; \(addressRemedy)"
@@ -62,8 +62,9 @@ struct MemberCheck {
     }
   }
 
-  /// The remedy for a node whose state is unknown. If the node's address or Consul entry excludes
-  /// it, the node was not probed. The remedy is then about the exclusion rather than the network.
+  /// The remedy for a node whose state is unknown. A node is not probed if its address or its
+  /// Consul entry excludes it. For such a node, the remedy fixes the exclusion rather than the
+  /// network.
   private var unknownRemedy: String {
     switch node.exclusion {
     case .address:

@@ -6,20 +6,24 @@ import Sys
 /// The diagnosis, `vault-redirector-diagnose`. `OperatorCommand` runs it, and so does the setup
 /// command as its last check.
 ///
-/// This folder has the checks, which run in two places. Each `DiagnosticCheck` is part of
-/// `--diagnose`, and runs in a temporary copy of the service's unit (`UnitCopy`), with the
-/// service's user, sandbox and settings. The checks of systemd, the installed files and the source
-/// files run here, as root. A check gives `CheckResult`s, and `Advice` is a risk that has broken
-/// nothing yet.
+/// This folder has the checks. A check gives `CheckResult`s, and `Advice` is a risk that has broken
+/// nothing yet. The checks run in two places:
 ///
-/// The temporary unit skips `ExecStartPre=`, and does not notice that a port is in use. That fault
-/// shows only once a real start has failed. The service's socket units are copied too, if they are
-/// active, enabled or a dependency. So a flag that conflicts with a socket fails as it would at a
-/// start. `OPTIONS=` must not contain `--diagnose`, because this command adds that flag.
+/// - This process, as root, checks systemd, the installed files and the source files.
+/// - A temporary copy of the service's unit (`UnitCopy`) runs `--diagnose`, with the service's
+///   user, sandbox and settings. Each `DiagnosticCheck` runs there.
+///
+/// The service's socket units are copied too, if they are active, enabled or a dependency. So a
+/// flag that conflicts with a socket fails as it would at a start.
+///
+/// Known limits:
+///
+/// - The temporary unit skips `ExecStartPre=`.
+/// - A port that is in use is noticed only once a real start has failed.
+/// - `OPTIONS=` must not contain `--diagnose`, because this command adds that flag.
 struct ServiceDiagnosis {
   let host: any Host
 
-  /// Prints the report.
   func run(asJSON: Bool) throws(CommandError) -> ExitCode {
     let result = try host.runAsService(.diagnose)
     for line in result.errorLines { host.complain(line) }
@@ -75,8 +79,8 @@ struct ServiceDiagnosis {
   }
 
   /// If the service is running, reports each socket unit that is enabled but inactive, or whose
-  /// port the daemon does not have. A service that has started without its socket listens on
-  /// another port, and looks healthy.
+  /// port the daemon does not listen on. The fault is easy to miss: a service that has started
+  /// without its socket listens on another port, and looks healthy.
   private func socketChecks(of service: SystemdUnit) throws(CommandError) -> [CheckResult] {
     guard service.isActive else { return [] }
     let missing = try MissingPort.all(of: service, on: host)
@@ -94,9 +98,9 @@ struct ServiceDiagnosis {
 
   /// The remedy for a failed socket check: a restart, with a caution.
   ///
-  /// If the socket's settings have changed by mistake, a restart would close the port that clients
-  /// use. So the operator must restore the settings first. A restart is needed even then, because
-  /// systemd closed its listening socket when it loaded the changed settings.
+  /// If someone has changed the socket's port by mistake, a restart would leave the clients' port
+  /// closed. So the caution says to restore the settings first. The restart is still needed
+  /// afterwards, because systemd closed its listening socket when it loaded the mistake.
   private func restartRemedy(for socket: SystemdUnit, of service: SystemdUnit) -> String {
     let restart =
       "systemctl stop \(service.name) && systemctl restart \(socket.name) \(service.name)"

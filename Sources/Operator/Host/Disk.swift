@@ -35,8 +35,8 @@ struct Disk {
     return ExistingFile(bytes: file.copiedBytes, permissions: permissions)
   }
 
-  /// See `Host.readCheckingOwner`. This checks the mode as well as the owner, because a backup that
-  /// root owns may contain another user's bytes. Such a backup does not get mode 600.
+  /// See `Host.readCheckingOwner`. The owner alone proves nothing, because root makes backups of
+  /// files that another user wrote. Such a backup does not get mode 600, so check the mode too.
   static func readCheckingOwner(_ path: String) throws(CommandError) -> (
     bytes: [UInt8], isTrusted: Bool
   )? {
@@ -57,7 +57,6 @@ struct Disk {
     }
   }
 
-  /// Reads a file or a pipe, such as bash's `<(…)`, to its end.
   static func readStream(_ path: String) throws(CommandError) -> [UInt8] {
     do throws(FileContents.Failure) {
       let file = try LinkGuard.open(path, flags: O_RDONLY | O_CLOEXEC | O_NOCTTY)
@@ -163,12 +162,13 @@ struct Disk {
       status.st_mode = permissions.mode
     }
     _ = try systemCall("chown") { fchown(file, geteuid(), status.st_gid) }
-    // Set the ACL before the mode. The file was created with mode 600, which disables the ACL
-    // entries inherited from its directory. The final mode could enable them.
+    // Set the ACL before the mode. The new file has inherited its directory's ACL entries, which
+    // its initial mode 600 disables. Setting the final mode first could briefly enable them.
     switch access {
     case .root, .everyone: break
     case .service:
-      // Let the file's group read in the ACL too. chmod(2) cannot override an inherited `g::-`.
+      // An inherited ACL may deny the file's group (`g::-`), and chmod(2) cannot override that. So
+      // let the group read in the ACL itself.
       var inherited = try ACL(of: descriptor)
       inherited?.letOwningGroupRead()
       try inherited?.apply(to: descriptor)

@@ -8,8 +8,8 @@ struct FileContent: Equatable {
     /// Mode 640 with `Layout.group`. The file inherits its directory's default ACL, which some
     /// services need in order to read it.
     case service
-    /// Like `service`, but without an ACL. This is for backups. The backup of a symbolic link has
-    /// the target's bytes, which the users in the directory's ACL may have no right to read.
+    /// Like `service`, but without an ACL, for backups. The backup of a symbolic link has the bytes
+    /// of the linked file. The users in the directory's ACL may have no right to read those bytes.
     case keyGroupOnly
     /// Exactly these permissions. The directory's default ACL is not inherited.
     case exactly(Permissions)
@@ -23,8 +23,8 @@ struct FileContent: Equatable {
 /// another user could replace the file between two opens.
 struct ExistingFile {
   let bytes: [UInt8]
-  /// Nil if the path is a symbolic link. The target's permissions are unsafe to give to a copy,
-  /// because a private directory may be all that protects the target.
+  /// Nil if the path is a symbolic link. The linked file may have a loose mode, and rely on a
+  /// private directory. A copy elsewhere must not get that mode.
   let permissions: Permissions?
 }
 
@@ -35,9 +35,9 @@ struct Permissions: Equatable {
   let mode: UInt32
   var acl: ACL?
 
-  /// Whether the file is root's, with mode 600. Another user's bytes must not be written with these
-  /// permissions. That user could rename the file to the journal's name, and `Recovery` would trust
-  /// it as root's own journal.
+  /// Whether the file is root's, with mode 600. `Recovery` trusts a journal that has these
+  /// permissions. So root must not give them to a file with another user's bytes. That user could
+  /// forge a journal by renaming the file.
   var isRootsPrivate: Bool { owner == 0 && mode == 0o600 }
 
   /// These permissions without the ACL, and without any access for other users.

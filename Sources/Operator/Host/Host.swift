@@ -48,8 +48,8 @@ protocol Host: AnyObject {
   /// Estimates from the file modes whether the service can read this path through `layout.group`.
   /// False if the service's sandbox hides the path.
   func isReadableByService(_ path: String) -> Bool
-  /// The directory, such as /home, that contains this absolute path or its link target, and that
-  /// the packaged unit's sandbox hides. Nil if there is none.
+  /// The packaged unit's sandbox hides some directories, such as /home. Returns the one that
+  /// contains this absolute path or the file that it links to, or nil if none does.
   func hiddenDirectory(above path: String) -> String?
   /// Changes a file, and returns once the change is on the disk.
   func perform(_ operation: FileOperation) throws(CommandError)
@@ -169,9 +169,9 @@ extension Host {
     try expandedInvocation() ?? (try? Invocation(estimatedOn: self)) ?? Invocation()
   }
 
-  /// While `body` runs, leaves a marker which says that the setup command has verified the new
-  /// settings. The marker allows a quick restart. Without it, changed settings make the service
-  /// drain.
+  /// Runs `body` with a marker file in place, which says that the setup command has tested the new
+  /// settings. A restart in `body` can then be quick. Without the marker, changed settings make the
+  /// service drain.
   func withVerifiedSettings(
     of service: SystemdUnit, _ body: () throws(CommandError) -> Void
   ) throws(CommandError) {
@@ -195,7 +195,6 @@ enum FileOperation: Equatable {
   /// Removes a file if it exists. A `.d` directory that becomes empty is removed too.
   case remove(String)
 
-  /// The file that changes.
   var path: String {
     switch self {
     case .create(let path, _), .link(_, to: let path), .rename(_, to: let path), .remove(let path):

@@ -15,8 +15,7 @@ struct HostLock: ~Copyable {
 
   /// Opens the lock file without locking it.
   ///
-  /// - Parameter group: The group that the lock file gets. A missing file is created, unless this
-  ///   is nil.
+  /// - Parameter group: The group to give the lock file. If nil, a missing file is not created.
   init(creatingFor group: gid_t?) throws(SystemError) {
     let flags = O_RDONLY | O_CLOEXEC | (group == nil ? 0 : O_CREAT)
     // open(2) only reads the string.

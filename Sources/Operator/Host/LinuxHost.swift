@@ -52,7 +52,6 @@ final class LinuxHost: Host {
     }
   }
 
-  /// The ID of `layout.group`, or nil if that group does not exist.
   private var serviceGroupID: gid_t? { groupID(of: layout.group) }
 
   @discardableResult
@@ -152,7 +151,6 @@ final class LinuxHost: Host {
     }
   }
 
-  /// Runs `systemctl` and returns its output. Throws if it fails.
   func query(_ words: [String]) throws(CommandError) -> String {
     let result = try run(["systemctl"] + words)
     if result.status == 0 { return result.output }
@@ -246,9 +244,10 @@ final class LinuxHost: Host {
       }
       heldLock = consume lock
     } catch {
-      // In two cases, go on without the lock rather than let a certificate expire. A non-root user
-      // outside `layout.group` cannot open the lock file. And without the packages' tmpfiles.d
-      // entry, the file is missing until root can create it.
+      // Go on without the lock in two cases, rather than let a certificate expire:
+      // - A non-root user cannot open the lock file, as when that user is outside `layout.group`.
+      // - The lock file is missing and cannot be created, as without the packages' tmpfiles.d
+      //   entry.
       if !isRoot || !exists(HostLock.path) { return true }
       throw CommandError(exitCode: .osError, message: "\(HostLock.path): \(error)")
     }

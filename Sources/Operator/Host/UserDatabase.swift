@@ -1,8 +1,8 @@
 import Glibc
 import Sys
 
-/// Looks up users and groups through the C library, which also knows those of a directory service.
-/// `Host` documents the functions.
+/// Looks up users and groups through the C library, which also covers directory services such as
+/// LDAP. `Host` documents the functions.
 ///
 /// getpwnam(3) and its relatives return null or static storage, which no other thread uses. Each
 /// result is copied before the next call.

@@ -35,9 +35,9 @@ struct RestartCheck {
     return nil
   }
 
-  /// Why the restart that is under way must drain, or nil if it can be quick. This adds one reason
-  /// to `drainReason`: the start would wait for the systemd job of a unit in the service's
-  /// `After=`, such as a socket.
+  /// Why the restart that is under way must drain, or nil if it can be quick. Besides the unit's
+  /// settings, this checks systemd's queued jobs. If a unit in the service's `After=` has a job,
+  /// the next start would wait for that job.
   func drainReason(beside jobs: Jobs) -> DrainReason? {
     let awaited = jobs.unit(awaitedBy: service)
     return drainReason ?? awaited.map { .startWaits(forUnit: $0) }

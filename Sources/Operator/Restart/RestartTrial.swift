@@ -6,8 +6,8 @@ import Sys
 /// environment.
 enum RestartTrial {
   static let command = "try-restart"
-  /// How long `try-restart` looks for a target. It takes this long only if a node does not respond.
-  /// The old daemon serves meanwhile.
+  /// The longest that `try-restart` looks for a target, as when a node does not respond. The old
+  /// daemon serves meanwhile.
   static let discoveryTimeLimit = Duration.seconds(5)
 
   /// Returns the next daemon's configuration, or throws the reason why the daemon would not start.
@@ -22,8 +22,8 @@ enum RestartTrial {
     guard check.errors.isEmpty else {
       throw CommandError(exitCode: .configuration, message: check.errors.joined(separator: "; "))
     }
-    // Ignore a client port that this user may not bind. systemd passes its sockets only to
-    // `ExecStart=`, so here the port wrongly looks like one that the daemon must bind itself.
+    // Ignore a lack of permission to bind the client port, because systemd may bind that port for
+    // the daemon. This process cannot tell, since systemd passes its sockets only to `ExecStart=`.
     let refused = HostCheck(configuration).refusedEndpoints.first { $0.name != .public }
     if let refused { throw refused.error }
     return configuration

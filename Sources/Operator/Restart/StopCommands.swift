@@ -12,8 +12,8 @@ struct StopCommands {
   let environment: [String: String]
   let host: any Host
 
-  /// `check-restart`: leaves the request marker if the unit allows a quick restart. It runs as
-  /// root, because only root can query systemd on a host without D-Bus.
+  /// `check-restart`: if the unit allows a quick restart, writes the `request` marker file for
+  /// `try-restart`. It runs as root, because only root can query systemd on a host without D-Bus.
   ///
   /// - Returns: Why the restart drains. Nil if it may still be quick, or if this is only a stop.
   @discardableResult
@@ -33,11 +33,11 @@ struct StopCommands {
     }
   }
 
-  /// `try-restart`: leaves the permit if the next daemon would start and find a target. It runs as
-  /// the service's user, with the environment file as it is now.
+  /// `try-restart`: if the next daemon would start and find a target, writes the permit file that
+  /// allows a quick restart. It runs as the service's user, with the environment file as it is now.
   ///
-  /// - Returns: Why the restart drains. Nil if it has left a permit, or if `check-restart` has left
-  ///   no request.
+  /// - Returns: Why the restart drains. Nil if the permit was written, or if `check-restart` has
+  ///   not requested a quick restart.
   @discardableResult
   func tryRestart(arguments: [String]) -> DrainReason? {
     guard let handover = RestartHandover(environment: environment) else { return nil }

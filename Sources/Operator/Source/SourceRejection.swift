@@ -10,10 +10,9 @@ struct SourceRejection: Equatable {
     case unreadable(String)
     /// The service could not use the new content.
     case unusable(String)
-    /// The source's path is unsafe.
     case distrust(PathWriters.Refusal)
     case changedToken
-    /// The source is a CA file whose writers fail `Host.trustsAuthorities`.
+    /// The source is a CA file that an untrusted user may write. See `Host.trustsAuthorities`.
     case otherWriters
     /// The source file adds CAs, but also drops unexpired CAs that the installed copy has. So the
     /// copy stays as it is. The values are the subjects of the dropped CAs.
@@ -56,10 +55,9 @@ extension SourceRejection.Cause {
 
   /// The cause for a pair that `PairDecision` does not install.
   ///
-  /// - Parameter canForce: Whether `--force` with the install command would replace this source's
-  ///   copy. If false, the remedy must not suggest `--force`, so the cause is `unusable`. An
-  ///   otherwise acceptable certificate that becomes valid within an hour gets `notValid` either
-  ///   way.
+  /// - Parameter canForce: Whether the install command with `--force` would replace this source's
+  ///   copy. If not, the cause is `unusable`, whose remedy does not suggest `--force`. `canForce`
+  ///   is ignored if the pair will be acceptable within an hour, once it is valid.
   init(_ decision: PairDecision, canForce: Bool) {
     let objections = Self.objections(decision.objections)
     switch decision.action {

@@ -4,14 +4,16 @@ import Handover
 /// A sync: installs each changed source file that is acceptable, and lists the rejected ones in the
 /// refusals file. `OperatorCommand` runs it.
 ///
-/// This folder has the steps of a sync. `SourceSurvey` reads the source files, and `SourceJudge`
-/// gives each a *verdict*, using the *records* of earlier content in `SourceRecords`. Here a
-/// *source* is one source file or the two of a pair, and a *copy* is its installed copy. The
-/// *service's directory* is /etc/vault-redirector.
+/// This folder has the steps of a sync. `SourceSurvey` reads the source files. `SourceJudge` gives
+/// each a *verdict*, using the checksums of earlier content in `SourceRecords`. In this folder:
+///
+/// - A *source* is one source file, or the two files of a pair. A *copy* is its installed copy.
+/// - The *service's directory* is /etc/vault-redirector.
 ///
 /// systemd runs a sync as root at each start, reload and stop of the service, and from a timer. The
-/// service may be waiting for the sync, so a sync never waits for the lock or queues a systemd job.
-/// It sends no signal either, since the daemon watches its files.
+/// service may be waiting for the sync. So to avoid a deadlock, a sync never queues a systemd job
+/// or waits for another command's lock. It sends no signal either, since the daemon watches its
+/// files.
 ///
 /// The unit `vault-redirector-follow`, the commands `follow-source` and `follow-tick`, and some
 /// messages keep "follow", the older word for sync.
@@ -58,9 +60,8 @@ struct SourceSync {
   private var installs: Bool { occasion == .job || survey.settings?.watchesCredentials != false }
 
   func run() throws(CommandError) {
-    // Plan without the lock first, since most syncs have no work. Taking the lock needlessly could
-    // make an install command in `ExecStartPre=` skip its certificate, because that command cannot
-    // wait.
+    // Most syncs have no work, so plan without the lock first. While a sync holds the lock, an
+    // install command in `ExecStartPre=` skips its certificate, because that command cannot wait.
     var plan = try makePlan()
     if plan.hasWork || Journal.Phase.present(on: host) != nil {
       guard let transaction = try beginTransaction(for: plan) else { return }
@@ -71,9 +72,10 @@ struct SourceSync {
     if occasion == .job { log(plan) }
   }
 
-  /// Takes the lock, and rolls back an interrupted transaction if that needs no systemd job.
-  /// Returns nil if another command has the lock. Also returns nil if the rollback is not possible,
-  /// and then reports the left-over journal in the refusals file.
+  /// Takes the lock, and rolls back any interrupted transaction. Returns nil in two cases:
+  ///
+  /// - Another command has the lock.
+  /// - The rollback fails, or would need a systemd job. The refusals file then reports the journal.
   private func beginTransaction(for plan: Plan) throws(CommandError) -> Transaction? {
     do {
       let transaction = try Transaction(leavingUnitsAloneOn: host)
@@ -109,14 +111,14 @@ struct SourceSync {
       case .accepted(let contents, let remainder) where installs:
         plan.accepted.append((source, contents.copy))
         records.recordCopy(of: contents.copy, to: source.copyPaths)
-        // Record the source's content as seen, unless the source stays rejected (`remainder`). If
-        // it were recorded, an edit of the copy would make the source count as unchanged, and hide
-        // the rejection.
+        // Record the source's content as seen, unless `remainder` still rejects the source. Once
+        // someone edits the copy, a sync ignores content that it has seen, so the rejection would
+        // vanish.
         if remainder == nil { records.markLatest(contents.source, for: source.copyPaths) }
       case .equalsCopy(let contents):
-        // Someone may have written the same new content to the source file and the copy. For CAs
-        // and the token, record that content as copied. Restoring the earlier source file then
-        // counts as a change.
+        // Someone may have written the same new content to both the source file and the copy. For
+        // CAs and the token, record that content as copied. If the operator later restores the old
+        // source file, a sync then sees a change.
         if !FileKind.pairs.contains(source.kind) {
           records.recordCopy(of: contents.copy, to: source.copyPaths)
         }
@@ -157,8 +159,8 @@ struct SourceSync {
   private func installation(of content: Source.Content, from source: Source) throws(CommandError)
     -> [FileChange]
   {
-    // A drop-in may run the service as a user outside the key's group (`Layout.group`). The files
-    // must then keep their permissions, or the service could not read them.
+    // The service normally reads new files through `Layout.group`. If a drop-in runs the service as
+    // a user outside that group, the files must keep their old permissions instead.
     let keepsAccess = (try? host.unit(SystemdUnit.service)).map(host.lacksKeyGroup) ?? false
     guard FileKind.pairs.contains(source.kind) else {
       let file = try ReplacedFile(
