@@ -15,8 +15,8 @@ package struct DiscoveryConfiguration: Sendable {
   package var source: Source
   /// How long the last target is used while nothing confirms it; zero: without limit.
   package var staleLimit: Duration
-  /// How long the target stays after it was deregistered. With probes, it stays longer if it still
-  /// reports itself active, until a listed node does so too.
+  /// How long the target stays after Consul has deregistered it. With probes, a target that still
+  /// reports itself active stays longer, until a listed node is active.
   package var vanishGrace: Duration
   package var targets: TargetGuard
   /// Whether to publish a `Route`, for the passthrough port.
@@ -70,8 +70,8 @@ package struct DiscoveryConfiguration: Sendable {
   }
 
   /// The most descriptors that discovery has open at once, with all nodes probed in parallel. They
-  /// are reserved, so that discovery still works when clients use all others. Nodes beyond
-  /// `assumedNodes` compete with clients for descriptors.
+  /// are reserved, so that discovery still works when clients use all others. If there are more
+  /// nodes than `assumedNodes`, the extra nodes compete with clients for descriptors.
   package var descriptorsMax: Int {
     switch source {
     case .consul(let source):
@@ -92,7 +92,8 @@ package struct DiscoveryConfiguration: Sendable {
       + descriptorsOfALookup * min(names + learned, Resolver.threadsMax)
   }
 
-  /// For libcurl's wakeup, and for the certificate files that a new connection reads.
+  /// The descriptors for libcurl's wakeup, and for the certificate files that a new connection
+  /// reads.
   private static let ownDescriptors = 4
   /// A node that is probed at known addresses can have connections to two of them.
   private static let descriptorsOfANode = 2
@@ -130,19 +131,15 @@ package struct DiscoveryConfiguration: Sendable {
 
 /// An error in the configuration of discovery, found at the start.
 package enum DiscoveryError: Error, Equatable, Sendable {
-  /// The value of an option or a variable is not valid.
   case invalid(option: String, reason: String)
   /// The option cannot be used together with another one.
   case conflict(option: String, reason: String)
-  /// A file that an option names cannot be read.
   case unreadable(option: String, path: String, reason: String)
-  /// A file that an option names has the wrong content.
   case invalidContent(option: String, path: String, reason: String)
   /// A client certificate or its key cannot be read or used. `options` names the file that the
   /// error is about, or both.
   case credentials(options: String, TLSError)
 
-  /// The options or variables that the error is about.
   var options: [String] {
     switch self {
     case .invalid(let option, _), .conflict(let option, _): [option]
@@ -163,9 +160,10 @@ package enum DiscoveryError: Error, Equatable, Sendable {
   }
 }
 
-/// Refuses addresses with a password. Call it with the whole list, before another error can quote
-/// an item. A comma in a password splits the address, and a part of the password then looks like
-/// another address.
+/// Refuses addresses with a password, so that no error message quotes that password.
+///
+/// Call it with the whole list, before checking any item. The list is split at commas, so a part of
+/// a password with a comma would look like an address of its own.
 ///
 /// - Throws: `.invalid`, naming `option`.
 package func refusePasswords(

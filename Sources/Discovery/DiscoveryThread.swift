@@ -74,9 +74,9 @@ package final class DiscoveryThread: @unchecked Sendable {
     return thread.withLock { $0.take() }?.join(within: limit) ?? true
   }
 
-  /// Notices when the thread hangs, for example because it reads a token from a file system that
-  /// does not respond. Health, metrics and `--stale-limit` then work as if no source responded. Call
-  /// it once a second, always on the same thread.
+  /// Notices when the thread hangs, for example while it reads a token from a file system that does
+  /// not respond. Health, metrics and `--stale-limit` then work as if Consul and the nodes did not
+  /// respond. Call it once a second, always on the same thread.
   ///
   /// - Returns: whether the thread runs.
   @discardableResult
@@ -98,8 +98,8 @@ package final class DiscoveryThread: @unchecked Sendable {
     return false
   }
 
-  /// Reads the token again and queries all servers at once, or as soon as the last reload is two
-  /// seconds old.
+  /// Reads the token again and queries all servers. It does so at once, or two seconds after the
+  /// last reload.
   package func reload() {
     isReloading.store(true, ordering: .releasing)
     driver.loop.waker.wake()
@@ -135,8 +135,8 @@ package final class DiscoveryThread: @unchecked Sendable {
       machine.record(clients: countClients(), now: time.now())
       machine.isTargetPaused = cell.isPaused
       driver.send(machine)
-      // Send the heartbeat only after `driver.send`, which withdraws a target that expired while
-      // the thread hung.
+      // Send the heartbeat only after `driver.send`, which withdraws a target that expired during a
+      // hang. The heartbeat ends `check`'s override, and would otherwise expose that target again.
       heartbeat.beat()
       var deadline = min(nextHostsUpdate, time.now().monotonic + Self.waitMax)
       if isReloading.load(ordering: .acquiring) { deadline = min(deadline, nextReload) }

@@ -1,6 +1,6 @@
 /// Shown in the log, on the status page, and by `--print-target` and `--diagnose`.
 package enum DiscoveryWarning: Equatable, Sendable {
-  /// The IDs of clusters that are among the nodes, and get no clients.
+  /// The IDs of other clusters that some nodes belong to. Those nodes get no clients.
   case otherClusters([String])
   /// The names of one cluster's active nodes, other than the target.
   case otherActiveNodes([String])

@@ -1,5 +1,6 @@
-/// A certificate in a node's chain. Once it expires, the redirector rejects the node. This value is
-/// only reported: it affects neither the target nor health checks. Times are in Unix time.
+/// A certificate in a node's chain, recorded to warn of its expiry. Probes of the node will fail
+/// once it expires, but this record itself affects neither the target nor health checks. Times are
+/// in Unix time.
 package struct NodeCertificate: Hashable, Sendable {
   /// The raw value is the label in metrics.
   package enum Role: String, CaseIterable, Sendable {

@@ -1,5 +1,5 @@
-/// Why a node would get no clients even as the leader. Alerts and the diagnosis report this, but
-/// the choice of the target does not depend on it.
+/// A forecast of why a node would get no clients if it became the leader, for alerts and the
+/// diagnosis. `Selection` applies the rules themselves, and does not read this value.
 package enum NodeExclusion: Equatable, Sendable {
   /// The node lacks this tag of `--require-tag`, and would not gain it by becoming the leader.
   case missingTag(String)

@@ -3,7 +3,7 @@ package import Sys
 /// Whether load balancers should send clients here, and the snapshot on which that is based.
 package struct Readiness: Sendable {
   /// Appears in systemd's status text while there is no target. The setup command looks for these
-  /// words, also in the status of the daemon that it replaces.
+  /// words, even in the status of an older release that it replaces.
   package static let noTargetText = "no active node"
   /// Begins systemd's status text during a drain.
   package static let drainText = "draining: "
@@ -12,13 +12,14 @@ package struct Readiness: Sendable {
   /// The time from which ages are measured.
   package let now: Moment
   /// The active node was lost less than `RedirectSettings.healthGrace` ago. Health checks pass
-  /// meanwhile, or a load balancer would drop all redirectors and prolong an election's outage. A
-  /// target that has expired under `--stale-limit` gets no grace, since that is no election.
+  /// meanwhile. If they failed, a load balancer would drop all redirectors and prolong an
+  /// election's outage. False if the target expired under `--stale-limit`, since that is no
+  /// election.
   package let isInGrace: Bool
   /// The published state was not confirmed within `RedirectSettings.healthStale`: the member source
   /// or the active node is unreachable. Health checks then fail, since the target may have died.
-  /// Redirects continue, because some load balancers use all redirectors if none is healthy (AWS's
-  /// documentation, "fail open").
+  /// Redirects continue, because some load balancers still send clients if no redirector is healthy
+  /// (AWS calls this "fail open").
   package let isStale: Bool
   /// The process stops or drains.
   package let isDraining: Bool
@@ -38,9 +39,8 @@ package struct Readiness: Sendable {
     }
     let status = snapshot.status
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
-      // A working member source may respond rarely, so an old confirmation is not stale if it came
-      // from the last response. A response that withdrew the node also counts: it confirms that no
-      // node is active.
+      // A working member source may respond rarely, so age alone does not make the state stale. The
+      // source must also be failing, or have responded since without confirming the target.
       let lastResponse = status.lastSuccess?.monotonic ?? last
       let isUnconfirmed = snapshot.node != nil && lastResponse > last
       isStale =

@@ -8,7 +8,6 @@ package struct RedirectTarget: Hashable, Sendable {
   package let scheme: Scheme
   /// A DNS name, an IPv4 address, or an IPv6 address without brackets.
   package let host: String
-  /// Never 0.
   package let port: UInt16
 
   /// Nil if `port` is 0, or if `host` is not valid in a URL (RFC 3986 §3.2.2: letters, digits, `-`,
@@ -20,8 +19,6 @@ package struct RedirectTarget: Hashable, Sendable {
     self.port = port
   }
 
-  /// A name or an IPv4 address may have letters, digits, `-`, `.` and `_`; an IPv6 address
-  /// hexadecimal digits, `:` and `.`.
   private static func isValid(host: String) -> Bool {
     let bytes = Array(host.utf8)
     guard !bytes.isEmpty, bytes.count <= 253 else { return false }

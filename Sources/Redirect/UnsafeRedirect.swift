@@ -12,13 +12,17 @@ package import Sys
 package enum UnsafeRedirect: String, CaseIterable, Sendable {
   /// Vault Agent and Vault Proxy replace a relayed request's body with `null` when they follow a
   /// redirect. Vault then applies its defaults: `token create -policy=app` returns a root token.
-  /// OpenBao's agent and proxy keep the body, but their requests cannot reliably be told apart.
   ///
-  /// An agent with a `cache` block also relays the writes of its own templates. So a template that
-  /// issues a certificate fails, and a template with a leased secret loops on 421 when it renews.
+  /// The refusal has side effects:
+  ///
+  /// - OpenBao's agent and proxy keep the body, but are refused too, since their requests look
+  ///   alike.
+  /// - An agent with a `cache` block also relays the writes of its own templates. So a template
+  ///   that issues a certificate fails, and a template with a leased secret loops on 421 when it
+  ///   renews.
   case agentBody = "agent_body"
-  /// Vault's Go client reads the snapshot from the 307, which has no body (vault#15258). OpenBao's
-  /// client works from 2.7.3 on.
+  /// Vault's Go client tries to read the snapshot from the 307 itself, which has no body
+  /// (vault#15258). OpenBao's client works from 2.7.3 on.
   case snapshotSave = "snapshot_save"
   /// The Go client cannot rewind the file to send it again. Before 2.7.3, OpenBao's client still
   /// reports success.
@@ -27,9 +31,9 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
   /// affects a reader in vault-client-go, and a generator in aiohttp or Python's `requests` (which
   /// hvac uses).
   ///
-  /// Objects, bytes and regular files have a length, so a chunked request is taken for a stream.
-  /// That guess also refuses `WriteFromBytes` with no bytes, aiohttp's `chunked=True`, and empty
-  /// files and reusable iterables in `requests`.
+  /// Every chunked request from these clients is taken for a stream, because they normally send
+  /// other bodies with a length. So some harmless requests are refused too: `WriteFromBytes` with
+  /// no bytes, aiohttp's `chunked=True`, and empty files and reusable iterables in `requests`.
   case streamedBody = "streamed_body"
 
   /// Nil if the request can be redirected.
@@ -103,8 +107,8 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
       && head.field("x-vault-request", in: bytes) != nil
   }
 
-  /// Whether losing the body would matter. The `null` of `vault write -f` and the `{}` of other
-  /// clients hold no parameters.
+  /// Whether losing the body would matter. A body of up to four bytes has no parameters: `vault
+  /// write -f` sends `null`, and other clients send `{}`.
   @inline(__always)
   private static func hasParameters(_ head: RequestHead) -> Bool {
     switch head.framing {
@@ -125,8 +129,9 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
     let text = String(decoding: agent.prefix(256).map { bytes[$0] }, as: UTF8.self)
     // Allow a token renewal. It works without its body, which has only the advisory `increment`.
     if bytes.hasSuffix(head.target.path, "/auth/token/renew-self") { return false }
-    // Allow the lease renewals of the agent's own cache, which work. Their User-Agent names no
-    // caller. Check the path too, because a real caller need not send a User-Agent.
+    // Allow the lease renewals that the agent's cache sends itself, which work. Their User-Agent
+    // has no caller's part after `); `. That part is also missing if a relayed caller sent no
+    // User-Agent, so check the path too.
     return text.contains("); ") || !bytes.hasSuffix(head.target.path, "/sys/leases/renew")
   }
 }

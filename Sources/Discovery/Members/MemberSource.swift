@@ -3,9 +3,13 @@ import Sys
 
 /// Finds the members of a cluster. It does no I/O: it returns requests, and is given their results.
 protocol MemberSource {
-  /// Whether the source tracks the members' state itself, as Consul does. Its responses then
-  /// confirm the target, its list expires, and a missing member has been deregistered. With any
-  /// other source, only probes tell whether discovery works.
+  /// Whether the source tracks the members' state itself, as Consul does. If so:
+  ///
+  /// - its responses confirm the target;
+  /// - its list expires;
+  /// - a missing member has been deregistered.
+  ///
+  /// With any other source, only probes tell whether discovery works.
   var isRegistry: Bool { get }
   /// Whether the source finds members by querying the nodes for their leader.
   var followsLeaders: Bool { get }
@@ -13,9 +17,9 @@ protocol MemberSource {
   var leaders: [RedirectTarget] { get }
   /// When to call `request` again if no result comes before.
   var nextAt: MonotonicTime? { get }
-  /// A file to read before the next `request`, for `handle(token:)`.
+  /// The token file, if the caller must read it and pass it to `handle(token:)` before the next
+  /// `request`.
   var tokenFileDue: String? { get }
-  /// The faults that the source's last results have shown.
   var faults: Set<DiscoveryFault> { get }
   /// Where the seeds are, with their ports.
   func seedAddresses(_ dns: DNSCache) -> [SocketAddress]
@@ -26,11 +30,12 @@ protocol MemberSource {
   func configuredHosts(_ dns: DNSCache) -> [String]
   /// Whether the source has found its members, or has tried each of its servers or names once.
   func isComplete(_ dns: DNSCache) -> Bool
-  /// The members as they are known now. Nil for a registry, whose lists come from `handle`.
+  /// The members as they are known now. Nil for Consul, whose lists are returned by `handle`.
   func list(_ dns: DNSCache) -> MemberList?
-  /// Describes the current target anew when the list no longer has it.
+  /// Returns the current target as it should be probed once the list no longer has it.
   func unlisted(_ member: Member, _ dns: DNSCache) -> Member
-  /// Adds what the state file does not say about the last process's target.
+  /// Completes the target from the state file with details that the file lacks, such as the host
+  /// name under which it was probed.
   func restored(_ saved: Member) -> Member
 
   /// The request that is due, if any. A source has at most one open request.
@@ -70,11 +75,9 @@ extension MemberSource {
 
 typealias OutboundResult = Result<OutboundResponse, OutboundFailure>
 
-/// What every source is given.
 struct SourceContext {
   let log: DiscoveryLog
   let metrics: DiscoveryMetrics
-  /// The value of `User-Agent`.
   let userAgent: String
   /// Returns numbers in 0..<1, for jitter.
   let random: () -> Double
@@ -96,15 +99,15 @@ enum SourceUpdate {
   case failure(String)
 }
 
-/// The members that a source has found.
 struct MemberList: Equatable, Sendable {
-  /// The size limit of a list. Each probe result causes a pass over all members.
+  /// The most members in a list. The limit is needed because each probe result causes a loop over
+  /// all members.
   static let membersMax = 1000
 
   /// No two members have the same target. If there are too many, only the first are probed.
   var members: [Member]
   var completeness = Completeness.complete
-  /// A registry's own view, for display. It includes nodes without a usable target.
+  /// Consul's own view, for display. It includes nodes without a usable target.
   var entries: [Entry] = []
   /// A problem to report although there is a list, such as that the list is partial.
   var warning: String?
@@ -112,14 +115,15 @@ struct MemberList: Equatable, Sendable {
   var hint: String?
   /// The ID of the check that marks the active node, if no instance has that check.
   var missingCheck: String?
-  /// The registry's version of the list.
+  /// Consul's index of the list.
   var index: UInt64?
 
   enum Completeness: Equatable, Sendable {
     case complete
-    /// These members exist, and others may, too: ACLs hide some, or the registry is rebuilding.
+    /// These members exist, and others may too: ACLs hide some, or Consul is rebuilding its
+    /// catalog.
     case partial
-    /// These members existed earlier: the responding server has lost its leader.
+    /// The list may be outdated: the responding Consul server has lost its leader.
     case stale
   }
 

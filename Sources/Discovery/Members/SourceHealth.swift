@@ -1,14 +1,17 @@
 import Redirect
 import Sys
 
-/// Whether discovery gets responses, and when the target was last confirmed.
+/// Whether discovery gets responses, and when the target was last confirmed. Consul confirms the
+/// target by listing it as active, even while Consul has no leader. The target confirms itself by
+/// responding to a probe as active.
 ///
-/// An unconfirmed target is kept, because Vault may work while Consul is down. It is dropped after
-/// `--stale-limit`, because tokens could reach whoever has the old address. A Consul without a
-/// leader still confirms a node that it lists as active.
+/// An unconfirmed target is kept, because Vault may work while Consul is down. But there are two
+/// limits:
 ///
-/// The health check fails sooner, after `--health-stale`, since other redirectors may have newer
-/// information. That flag's default outlasts an election in Consul.
+/// - After `--health-stale`, the health check fails, since other redirectors may have newer
+///   information. The default outlasts an election in Consul.
+/// - After `--stale-limit`, the target is dropped, because tokens could reach whoever has its
+///   address by now.
 struct SourceHealth {
   enum Failure {
     case noResponse, partial, stale
@@ -38,11 +41,11 @@ struct SourceHealth {
     staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
-  /// When to call `expire`. Nil if nothing can expire: there is no limit or confirmation, or there
-  /// is no target and the source works or has expired already.
+  /// When to call `expire`. Nil if `staleAt` is nil. Without a target, it is also nil unless the
+  /// source is failing and has not expired yet.
   func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
-  /// A registry has responded with `list`.
+  /// Consul has responded with `list`.
   mutating func record(
     _ list: MemberList, after previous: MemberList?, target: RedirectTarget?, isProbed: Bool,
     now: Moment
@@ -54,12 +57,13 @@ struct SourceHealth {
     case .complete, .partial:
       succeed(at: now)
       error = list.warning
-      // With probes, the target may be listed as a standby, and such a list does not confirm it.
+      // With probes, a node can be the target while Consul still lists it as a standby. Such a list
+      // does not confirm the target.
       if !isProbed || target == nil || listsTarget { confirm(at: now) }
     case .stale:
       fail(list.warning ?? "the response is stale", as: .stale)
-      // Without a target, a stale list counts as a confirmation only if no better list came before
-      // it.
+      // A stale list confirms a target that it lists as active. It confirms the lack of a target
+      // only if the previous list was missing or stale too.
       let isBestKnown = previous == nil || previous?.completeness == .stale
       if listsTarget || (target == nil && isBestKnown) { confirm(at: now) }
     }
@@ -73,7 +77,7 @@ struct SourceHealth {
     if !hasTarget { confirm(at: now) }
   }
 
-  /// Without a registry, records a failure if no node responds to probes.
+  /// Without Consul, records a failure if no node responds to probes.
   ///
   /// - Parameter warning: what is wrong with the list of members.
   mutating func review(_ prober: Prober?, warning: String?) {
@@ -95,7 +99,8 @@ struct SourceHealth {
 
   mutating func confirm(at time: Moment) { lastKnown = time }
 
-  /// Adopts the saved target's confirmation time, so that `--stale-limit` runs on from there.
+  /// Adopts the confirmation time from the state file, so that a restart does not reset
+  /// `--stale-limit`.
   mutating func restore(confirmed time: Moment) {
     lastSuccess = time
     lastKnown = time

@@ -125,7 +125,6 @@ enum HealthState: Equatable, Sendable {
   }
 }
 
-/// The result of one probe.
 struct HealthReport: Equatable, Sendable {
   let state: HealthState
   /// The node's `cluster_id`; nil unless the node is serving and reports an ID.
@@ -154,8 +153,8 @@ struct HealthReport: Equatable, Sendable {
     }
   }
 
-  /// The status counts only if the body is Vault's and agrees with it: the address may belong to a
-  /// proxy or another program by now.
+  /// Classifies a probe's result. The HTTP status counts only if the body is Vault's and agrees
+  /// with that status, since the address may belong to a proxy or another program by now.
   init(_ result: OutboundResult) {
     switch result {
     case .failure(let failure):

@@ -16,7 +16,7 @@ struct ProbeHistory: Equatable {
   /// The node has no address, because the lookup of its name has failed.
   let isUnresolvable: Bool
   let hasCluster: Bool
-  /// See `ProbedNode.mayBeBalancer`.
+  /// The node is a seed that responds, and so may be a load balancer.
   let mayBeBalancer: Bool
   let hasLeaderQuery: Bool
   /// A probe is open, and not late.
@@ -24,11 +24,11 @@ struct ProbeHistory: Equatable {
   let suspicion: Suspicion
   /// With seeds: no other node or seed responds, so none could name this node's successor.
   let isLastKnownNode: Bool
-  /// See `ClusterPath.mayBeSplit`.
+  /// The node is unreachable, but may still be the leader; see `ClusterPath.mayBeSplit`.
   let mayBeBeyondPartition: Bool
 
-  /// Whether the node has been probed since `time`. A possible load balancer needs a full series of
-  /// samples, or `samplingTime`.
+  /// Whether the node has been probed since `time`. A seed that may be a load balancer needs a full
+  /// series of probes (`ProbedNode.samples`), or probes for `samplingTime`.
   func isProbed(since time: MonotonicTime) -> Bool {
     guard let last = endTimes.last else { return isUnresolvable }
     guard mayBeBalancer else { return last >= time }

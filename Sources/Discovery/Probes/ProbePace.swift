@@ -1,10 +1,12 @@
 import Sys
 
-/// The pause between two probes of the active node. If that node dies, clients are still sent there
-/// until the next probe. So the pause is the mean time between clients in the last second, within
-/// limits. That costs at most one extra probe for each client.
+/// The interval between two probes of the active node. If that node dies, clients are still sent
+/// there until the next probe. So the more clients there are, the shorter the interval: it is the
+/// mean time between clients in the last second, within limits. That costs at most one extra probe
+/// for each client.
 ///
-/// After a node has rate-limited a probe, the pause stays at its longest until SIGHUP or a restart.
+/// After a node has rate-limited a probe, the interval stays at its longest until SIGHUP or a
+/// restart.
 struct ProbePace {
   static let longestPause = Duration.milliseconds(100)
   private static let shortestPause = Duration.milliseconds(20)

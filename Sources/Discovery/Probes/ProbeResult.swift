@@ -7,8 +7,8 @@ enum ProbeResult: Equatable, Sendable {
   /// The node reports that it is not active, or refuses connections.
   case inactive(HealthState)
   case unexpected(HealthState)
-  /// The last probes did not get the node's state. `misses` counts those that are blamed on the
-  /// node, and not on this host.
+  /// The last probes did not get the node's state. `misses` counts the failed probes that are
+  /// blamed on the node, and not on this host.
   case failed(HealthState, misses: Int)
 
   /// - Parameter counts: whether a missing response counts against the node.

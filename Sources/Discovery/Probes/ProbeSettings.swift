@@ -1,9 +1,8 @@
 import Redirect
 
-/// How nodes are probed.
 package struct ProbeSettings: Sendable {
   package var security: OutboundSecurity
-  /// The pause between two probes of a standby while an active node is known.
+  /// The time between two probes of a standby while an active node is known.
   package var interval: Duration
   /// The time limit of one probe, from connecting to the last byte.
   package var timeout: Duration
@@ -28,16 +27,18 @@ package struct ProbeSettings: Sendable {
       addresses: probe.endpoint.addresses, path: isHealth ? "/v1/sys/health" : "/v1/sys/leader",
       fields: [
         ("User-Agent", userAgent),
-        // The node must respond itself. With `consistency_missing_header_forward`, a standby of
-        // OpenBao 2.7 forwards requests without this field, and so reports itself active.
+        // Make the node respond itself. With `consistency_missing_header_forward`, a standby of
+        // OpenBao 2.7 forwards any request that lacks this field to the leader, and so seems
+        // active.
         ("X-Vault-Inconsistent", "fail"),
-        // An agent with `require_request_header` refuses requests without it.
+        // A Vault Agent with `require_request_header` refuses requests without this field.
         ("X-Vault-Request", "true"),
       ],
       timeout: timeout, connectTimeout: timeout, bodyBytesMax: 64 << 10, security: security,
       connectionAgeMax: connectionAgeMax,
-      // A health probe with an age limit of zero samples a possible load balancer. Keep its
-      // connection open, so that the following leader query reaches the same node.
+      // An age limit of zero means that the address may be a load balancer, and each probe gets a
+      // new connection. Keep that connection open for the leader query that follows, so that the
+      // query reaches the same node.
       followedStatuses: isHealth && connectionAgeMax == .zero ? HealthState.servingStatuses : [],
       watchesConnection: isHealth)
   }
@@ -60,14 +61,14 @@ enum Probe: Hashable, Sendable {
 
   /// The age up to which a connection is reused. A new one verifies the certificate again.
   static let connectionAgeMax = Duration.seconds(60)
-  /// The age limit for a seed's connection. If its load balancer moves to another cluster, a new
-  /// connection shows that, and clients move 30 s later.
+  /// The age limit for a seed's connection. A seed may be a load balancer, and only a new
+  /// connection shows that it now leads to another cluster. Clients move 30 s after that.
   static let seedConnectionAgeMax = Duration.seconds(55)
   /// The age limit while there is no target. Behind a virtual address or a load balancer, only a
   /// new connection can reach another node.
   static let searchConnectionAgeMax = Duration.seconds(1)
 
-  /// The pause after a node has rejected a request. Probes must not use up the clients' quota.
+  /// The wait after a node has rejected a request. Probes must not use up the clients' quota.
   static func backoff(retryAfter: Duration?) -> Duration {
     min(max(.milliseconds(500), retryAfter ?? .zero), .seconds(60))
   }

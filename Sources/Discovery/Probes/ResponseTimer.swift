@@ -1,23 +1,24 @@
 import Sys
 
-/// Notices when a probe has been open longer than the node's probes usually take. Its timeout is that
-/// of TCP's retransmission timer: `srtt + max(5 ms, 4 × rttvar)` (RFC 6298 §2).
+/// Notices when a probe has been open longer than the node's probes usually take, which makes the
+/// node suspect. The threshold is that of TCP's retransmission timer: `srtt + max(5 ms, 4 ×
+/// rttvar)` (RFC 6298 §2).
 ///
-/// That timeout often expires for a healthy node. So the first `Stage` costs little, and the later
-/// ones do more as a fault becomes likelier.
+/// Healthy nodes often exceed that threshold: one lost packet holds new clients until TCP has
+/// retransmitted it. So the first `Stage` costs little, and the later ones do more as a fault
+/// becomes likelier. No stage changes the health check, the reported active node or relays.
 ///
-/// One lost packet of a probe thus delays new clients until TCP has retransmitted it. No stage
-/// changes health, the reported active node or relayed connections. Once the probe itself has timed
-/// out, the node stays suspect until it is down, this host is cut off, or no node has responded for
-/// `Prober.silenceMax`.
+/// If the probe fails at `--probe-timeout`, `Prober` keeps the node suspect. That lasts until the
+/// node is down, this host is cut off, or no node has responded for `Prober.silenceMax`.
 struct ResponseTimer {
   enum Stage: Comparable {
     case onTime
     /// The timeout has passed. Clients wait, but nothing is counted or logged.
     case timedOut
-    /// The timeout passed `lateDelay` ago. The wait of clients is now counted.
+    /// The timeout passed `lateDelay` ago. Held clients now appear in the metrics.
     case late
-    /// All nodes are now probed quickly, and any other active node replaces this one.
+    /// The timeout passed `overdueDelay` ago. If this node was active, all nodes are now probed
+    /// quickly, and another active node can replace it.
     case overdue
   }
 
@@ -69,8 +70,8 @@ struct ResponseTimer {
     defer { open = nil }
     guard let (since, roundTrips) = open, hasResponse else { return }
     var sample = (now - since) / roundTrips
-    // Cap the sample, or one stall would raise the timeout and hide the fault that often follows
-    // it. A slower path is still learned, in steps.
+    // Cap the measured time. Otherwise one stall would raise the timeout, and hide the fault that
+    // often follows a stall. The estimate still adapts to a slower path, in steps.
     if let roundTripTimeout { sample = min(sample, roundTripTimeout * 2) }
     guard let (smoothed, variation) = estimate else {
       estimate = (sample, sample / 2)

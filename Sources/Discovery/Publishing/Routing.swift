@@ -8,9 +8,9 @@ enum Routing: Equatable {
   case pending
   case impossible(String)
 
-  /// Uses the addresses at which the member is probed, or else resolves its URL's name. The
-  /// registered address is added last, because Consul's node names often do not resolve here, or
-  /// resolve to loopback.
+  /// Uses the addresses at which the member is probed, or else those of its host name. The node's
+  /// IP address in Consul is added as a last resort, because Consul's node names often do not
+  /// resolve here, or resolve to loopback.
   ///
   /// - Parameter hasLookedUp: whether a lookup of a name has ended.
   init(_ member: Member, _ targets: TargetGuard, hasLookedUp: (String) -> Bool) {

@@ -3,23 +3,24 @@ import Redirect
 package import Sys
 package import Telemetry
 
-/// What discovery keeps for the next process. It is stored as JSON, and holds no secret.
+/// What discovery keeps for the next process, in `--state-file`. It holds no secret.
 ///
-/// The file is replaced atomically on a change, once a minute and at a stop. If that fails, as on a
-/// full disk, and the file names an outdated target, it is overwritten without the target, or else
-/// emptied. Only a file that is empty or recognizably ours is written. A file that is damaged, of
-/// another version or from other discovery options is ignored with a warning.
-///
-/// `--print-target`, `--diagnose`, the setup command and `RestartTrial` never write the file. They
-/// ignore its target, which would hide a fault such as a token that Consul rejects.
+/// - The daemon replaces the file atomically on a change, once a minute and at a stop. It writes
+///   only a file that is empty or recognizably ours.
+/// - Replacing can fail, as on a full disk. If the file then names an outdated target, the daemon
+///   overwrites it without that target. If that fails too, the daemon empties the file.
+/// - A file that is damaged, of another version or from other discovery options is ignored with a
+///   warning.
+/// - `--print-target`, `--diagnose`, the setup command and `RestartTrial` never write the file.
+///   They ignore its target, which would hide a fault such as a token that Consul rejects.
 ///
 /// This is a stored format, a JSON object with these keys:
 ///
 /// - `version`: 1.
 /// - `options`: the digest of the options that find the nodes and form their URLs.
 /// - `target`, if there is one: its `url` and `name`, its registered `address` if any, when it was
-///   last `confirmed` in Unix time, and whether a probe has `verified` it. Without that last key,
-///   the target counts as verified if there is a `cluster`.
+///   last `confirmed` in Unix time, and whether a probe has `verified` it. If `verified` is
+///   missing, the target counts as verified if there is a `cluster`.
 /// - `cluster`, once one is chosen: its `id`, whether it has only ever had a `single` node, and the
 ///   IDs of other clusters seen `beside` it. The key `addresses` of older files is ignored.
 /// - `leaders`: the URLs of past leaders.
@@ -71,7 +72,6 @@ package struct SavedState: Codable, Equatable, Sendable {
 
   package var json: [UInt8] { Array(jsonLine(self).utf8) }
 
-  /// Whether the two states differ in more than `target.confirmed`.
   package func differs(from other: SavedState) -> Bool {
     var copy = self
     if let time = other.target?.confirmed { copy.target?.confirmed = time }
@@ -112,16 +112,18 @@ extension SavedState {
   }
 }
 
-/// The last process's target.
+/// The previous process's target, from the state file.
 ///
-/// It is used if the first query to Consul fails or, in the other modes, if the first probes fail.
-/// With probes, the node is also probed if Consul has not responded within a second. Without
-/// probes, clients wait up to 8 s for Consul's response or failure, since the saved node may be
-/// dead.
+/// It is used if the first query to Consul fails or, without Consul, if the first probes fail.
+/// While Consul has not responded yet:
 ///
-/// `--stale-limit` keeps running, and `--allow-target` and `--cluster-id` are checked again. But
-/// the saved target is only a URL. If its name has moved to a host that rejects probes, that host's
-/// cluster cannot be checked, and the host gets clients until a node reports itself active.
+/// - With probes, the node is probed after a second.
+/// - Without probes, clients wait up to 8 s, since the node may be dead.
+///
+/// `--stale-limit` keeps running, and `--allow-target` and `--cluster-id` are checked again.
+///
+/// Known limit: the target's name may have moved to another host. If that host rejects probes, its
+/// cluster cannot be checked. It then gets clients until a node reports itself active.
 struct RestoredTarget {
   let member: Member
   let confirmed: Moment

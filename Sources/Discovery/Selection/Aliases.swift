@@ -25,9 +25,10 @@ enum Aliases {
     return merged
   }
 
-  /// Whether two members are one node. A shared address is not enough, since a proxy may route by
-  /// name, or one name may fail verification. So their cluster and state must agree too. A seed's
-  /// state may differ, because a seed is probed less often than the target.
+  /// Whether two members are one node. They must share an address. That is not enough, since a
+  /// proxy may route by name, or one name may fail verification. So their cluster and state must
+  /// agree too. Only a seed's state may differ, because a seed is probed less often than the
+  /// target.
   private static func isSame(_ first: Node, _ second: Node) -> Bool {
     guard first.addresses.contains(where: second.addresses.contains) else { return false }
     guard !first.isExcluded, !second.isExcluded else { return false }
@@ -39,6 +40,9 @@ enum Aliases {
   }
 
   /// Whether the merged node takes the URL of `first`. The first criterion that differs decides.
+  ///
+  /// Being the target outranks being marked as active. A late probe can move clients to the node's
+  /// other name, and the next probe must not move them back.
   private static func isPreferred(_ first: Node, to second: Node, target: RedirectTarget?) -> Bool {
     if supersedes(first, second) { return true }
     if supersedes(second, first) { return false }
@@ -52,13 +56,11 @@ enum Aliases {
     return first.node.name < second.node.name
   }
 
-  /// Whether Consul marks `node` as active and `alias` as critical, so that `node` wins. After a
-  /// change of `api_addr`, the old registration can stay in Consul, and pass probes although
-  /// clients can no longer resolve its name. This rule costs one extra change of target if a
-  /// service definition's check is only briefly critical.
+  /// Whether Consul marks `node` as active and `alias` as critical, so that the URL of `node` wins.
   ///
-  /// The rule does not apply to a healthy alias. Otherwise the target would switch back to the
-  /// other name after each overdue probe.
+  /// After a change of `api_addr`, the old name can stay in Consul with a critical check. That name
+  /// may still pass probes, although clients can no longer resolve it. The rule has a cost: a check
+  /// that is only briefly critical causes one needless change of target.
   private static func supersedes(_ node: Node, _ alias: Node) -> Bool {
     guard case .unhealthy = alias.claim else { return false }
     return node.claim == .active

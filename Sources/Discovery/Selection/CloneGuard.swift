@@ -1,41 +1,44 @@
 import Redirect
 import Sys
 
-/// Keeps clients away from a clone of the cluster, such as a restored snapshot, which has the same
-/// `cluster_id` and may have as many votes. A clone is recognized because it appears beside a
-/// working cluster, with a leader that none of our nodes names.
+/// Keeps clients away from a *clone* of the cluster, such as a restored snapshot, which has the
+/// same `cluster_id`. A clone is recognized because it appears beside our working cluster, with a
+/// leader of its own. A node *votes* for the leader that it names.
 ///
-/// Nothing here is saved in the state file, since a saved mark (rule 2) would outlast its cause.
+/// These rules need probes, and do not apply with seeds:
 ///
-/// These rules apply with probes, but not with seeds:
+/// 1. A node is *familiar* (taken to be ours) once it has been the target. So is a node that
+///    responds during the start, or while there is no target. An unfamiliar node does not replace a
+///    working target; see `Selection.isTargetUnchallenged`.
+/// 2. Suppose that the target is active, and a standby votes for it. Another leader and its voters
+///    then count as a clone if none of them is familiar, and they do not outvote the target. A
+///    clone's nodes get no clients and no vote.
+/// 3. After `markTime`, a clone's nodes are *marked*. They then count as a clone even without the
+///    conditions of rule 2.
+/// 4. A node's mark ends when the node leaves the member list, or becomes a familiar leader's
+///    standby. It also ends when the node is elected by a majority of itself and the unmarked
+///    nodes. All marks end when our cluster is gone. Marks are not saved in the state file, where
+///    they would outlast their cause.
 ///
-/// 1. A node is *familiar* once it was the target, or has responded during the start or while there
-///    was no target. No unfamiliar node replaces the target while `Selection.isTargetUnchallenged`.
-/// 2. While the target is active and a standby votes for it, another leader and its voters count as
-///    a clone if none of them is familiar. That leader must also have no more votes than the
-///    target, unless it is marked. A clone's nodes get no clients and no vote. After `markTime`
-///    they are *marked*, and then count as a clone without these conditions.
-/// 3. All marks end when our cluster is gone; see `forgetWhatIsGone`. A node's own mark ends when
-///    the node leaves the list, becomes a familiar leader's standby, or leads a majority of the
-///    unmarked nodes plus itself.
+/// Two simpler rules would fail:
 ///
-/// Simpler rules would fail. Always keeping the target would lock in a clone that came first. A
-/// vote for our leader does not show that a node is ours: a clone's standbys name our leader until
-/// they elect their own.
+/// - Always keep the target: a clone that came first would stay for ever.
+/// - Trust each node that votes for our leader: a clone's standbys do so until their first
+///   election.
 ///
-/// These limits remain:
+/// Known limits:
 ///
 /// - A clone can get clients if it has more votes, or if our cluster is stopped or has only one
 ///   node. Putting the clone in Consul's maintenance mode does not take those clients away.
 /// - A clone that has become familiar, even while sealed, can cause 503 until one cluster stops.
 /// - A clone's Consul, if restored from a snapshot, still lists the original nodes for a minute.
-/// - With `redact_addresses`, a clone can get clients during our election. A deposed leader that
-///   stays active also keeps its clients if its successor is unfamiliar.
+/// - With `redact_addresses`, there are no votes. A clone can then get clients during our election,
+///   and a deposed leader that stays active keeps its clients against an unfamiliar successor.
 struct CloneGuard {
   private static let markTime = LeaderVote.disownTime
   private static let familiarMax = 128
 
-  /// The nodes that are taken to be ours (rule 1), each with the time at which it last qualified.
+  /// The nodes that are taken to be ours, each with the time at which `learn` last found it so.
   private var familiar: [RedirectTarget: MonotonicTime] = [:]
   /// True until the member source has given a list, and every probed node has a result.
   private var isStarting = true
@@ -53,7 +56,8 @@ struct CloneGuard {
 
   // MARK: Familiar nodes
 
-  /// Updates `familiar` by rule 1. `nodes` must not include those that `LeaderVote` has disowned.
+  /// Records the nodes that are taken to be ours. `nodes` must omit the leaders that `LeaderVote`
+  /// has excluded for losing a vote.
   mutating func learn(_ nodes: [Node], target: RedirectTarget?, hasList: Bool, now: MonotonicTime) {
     if let target { familiar[target] = now }
     if target == nil || isStarting {
@@ -85,9 +89,11 @@ struct CloneGuard {
     marked.subtract(joined.flatMap(\.allTargets))
   }
 
-  /// Forgets a clone's node once it has left the member list, and all such nodes once our cluster
-  /// is gone. Our cluster still exists while a listed familiar node responds or is not yet down, or
-  /// while a listed standby is neither a clone's nor excluded.
+  /// Stops counting a node as a clone's once it has left the member list. Clears all such nodes
+  /// once our own cluster is gone. Our cluster still exists while the list has either of these:
+  ///
+  /// - a node in `familiar` that responds, or is not yet down;
+  /// - a standby that is neither a clone's nor excluded.
   private mutating func forgetWhatIsGone(among nodes: [Node]) {
     if marked.isEmpty, suspectedSince.isEmpty { return }
     let listed = nodes.filter(\.isListed)
@@ -108,7 +114,7 @@ struct CloneGuard {
     return active.filter { $0.target != target }.flatMap { leader -> [Node] in
       let followers = voters.filter { $0.names(leader) }
       let isUnfamiliar = !isFamiliar(leader) && !followers.contains(where: isFamiliar)
-      // A marked clone stays a clone even if it gains more votes than the target.
+      // A leader in `marked` stays a clone's, even if it gains more votes than the target.
       let isSmall = followers.count <= ourVotes || isMarked(leader)
       return isUnfamiliar && isSmall && !leader.names(ours) ? [leader] + followers : []
     }

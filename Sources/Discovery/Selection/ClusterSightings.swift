@@ -1,8 +1,8 @@
 import Sys
 
-/// Records when each cluster was *shown*, that is, seen by a probe of a configured address. One
-/// probe says too little: a load balancer, or a name server that rotates its records, shows only
-/// some nodes at a time.
+/// Records when each cluster was *shown*: seen by a probe of an address from Consul, `--vault-addr`
+/// or `--vault-seed`. One probe says too little, because a load balancer or round-robin DNS shows
+/// only some nodes at a time.
 struct ClusterSightings {
   /// A cluster that is not shown for this long is forgotten.
   private static let gapMax = Duration.seconds(10)
@@ -28,8 +28,8 @@ struct ClusterSightings {
     }
   }
 
-  /// How long cluster `id` has been shown while the current cluster has not. Nil if the current
-  /// cluster was shown more recently, or `id` is unknown.
+  /// How long probes have seen cluster `id` without seeing the current cluster. Nil if they saw the
+  /// current cluster more recently, or `id` is unknown.
   func timeShownInstead(_ id: String) -> Duration? {
     guard let times = others[id], times.last >= ownLastShown else { return nil }
     return times.last - max(times.first, ownLastShown)

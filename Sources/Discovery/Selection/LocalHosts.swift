@@ -11,7 +11,7 @@ package struct LocalHosts: Equatable, Sendable {
   /// Why the addresses are missing; nil if they are complete.
   package let failure: SystemError?
 
-  /// Asks the kernel over netlink, which a sandbox may forbid.
+  /// Reads the names and addresses. The addresses come over netlink, which a sandbox may forbid.
   package static func current() -> LocalHosts {
     let name = hostName().lowercased()
     var hosts = Set([name, String(name.prefix { $0 != "." })].filter { !$0.isEmpty })

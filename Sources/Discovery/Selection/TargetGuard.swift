@@ -57,10 +57,11 @@ package struct TargetGuard: Sendable {
     return "\(address) \(Self.notAllowed)"
   }
 
-  /// The addresses to connect to for a name, in the order in which they are tried.
+  /// The addresses to connect to for a name, in the order in which they are tried. If the name
+  /// resolves only to loopback, a known address of this host's interfaces comes first.
   ///
-  /// Debian maps a host's own name to 127.0.1.1. Vault may not listen there, and would take each
-  /// relayed client for a local one. So another address of this host comes first, if one is known.
+  /// Debian maps a host's own name to 127.0.1.1. Vault may not listen there. If it does, it takes
+  /// each relayed client for a local one.
   ///
   /// - Parameter known: where seeds or Consul say that nodes are.
   func preferringInterface(

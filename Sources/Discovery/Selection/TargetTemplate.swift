@@ -69,7 +69,7 @@ package struct TargetTemplate: Hashable, Sendable {
     return parts
   }
 
-  /// Fills the placeholders with these values. Nil if the result is not a usable target.
+  /// Nil if the filled template is not a usable target.
   private func target(
     node: String, ip: String, address: String, port servicePort: Int, dc: String
   ) -> RedirectTarget? {

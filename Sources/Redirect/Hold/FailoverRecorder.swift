@@ -5,7 +5,8 @@ package struct FailoverReport: Equatable, Sendable {
   package let from: ActiveNode
   /// The new target. It equals `from` if that node has come back.
   package let to: ActiveNode
-  /// From the pause, the suspicion or the loss of `from`, until `to` became the target.
+  /// The time from when `from` was paused, became suspect or was lost, until `to` became the
+  /// target.
   package let gap: Duration
   package let endedAt: MonotonicTime
   package fileprivate(set) var clients = HoldTally()
@@ -16,8 +17,8 @@ package struct HoldTally: Equatable, Sendable {
   package private(set) var held = 0
   /// Held clients that closed their connection.
   package private(set) var abandoned = 0
-  /// Clients that got 503 or were disconnected, with or without a hold.
-  /// Clients that were sent to the fallback are not counted.
+  /// Clients that got 503 or were disconnected, with or without a hold. Clients that were
+  /// redirected to the last target instead (the fallback) are not counted.
   package private(set) var refused = 0
   package private(set) var longestWait = Duration.zero
 
@@ -43,8 +44,8 @@ struct FailoverRecorder {
   private var lastNode: ActiveNode?
   private var gapStart: MonotonicTime?
   private var isNodeLost = false
-  /// Set when a pause expires. A failover that begins before `until` counts from `gapStart`, when
-  /// clients began to wait.
+  /// Set when a pause expires. If a failover begins before `until`, its duration is measured from
+  /// `gapStart`, when the pause first held clients.
   private var expiredPause: (gapStart: MonotonicTime, until: MonotonicTime)?
   /// The last failover, while its clients are still being counted.
   private var settling: FailoverReport?

@@ -10,7 +10,8 @@ package struct Pause: Sendable {
     case noActiveNode
   }
 
-  /// The longest pause. A step-down can succeed and still leave the node active.
+  /// The longest pause. A limit is needed because a step-down can succeed and still leave the node
+  /// active.
   static let timeMax = Duration.seconds(5)
 
   private var startedAt: MonotonicTime?
@@ -26,7 +27,7 @@ package struct Pause: Sendable {
     return .started
   }
 
-  /// Ends the pause, and refuses the next one for as long as this one lasted. Repeated calls thus
+  /// Ends the pause, and refuses the next one for as long as this one lasted. Repeated pauses thus
   /// hold clients for at most half of the time. A pause counts as at most `timeMax`, even if the
   /// process was frozen and ends it late.
   mutating func end(now: MonotonicTime) {
