@@ -61,9 +61,9 @@ struct TLSStatus: Sendable {
     if !fileProblems.isEmpty { hasHadFileProblems = true }
   }
 
-  /// - Parameter isRequested: whether SIGHUP caused the reload. Such a reload counts as failed
-  ///   while the refusals file has a line, because the sender expects changed source files to be
-  ///   served.
+  /// - Parameter isRequested: whether SIGHUP caused the reload. Its sender expects changed source
+  ///   files to be served. So `failures` also counts such a reload if the refusals file lists a
+  ///   rejected source file.
   mutating func countReload(failed: Bool, isRequested: Bool = false) {
     consecutiveFailures = failed ? consecutiveFailures + 1 : 0
     if failed || (isRequested && refusedSources ?? 0 > 0) {

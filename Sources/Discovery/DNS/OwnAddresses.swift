@@ -1,7 +1,8 @@
 import Redirect
 import Sys
 
-/// Chooses the address of a node on this host, if the node's name resolves to every local address.
+/// Chooses the address of a node on this host, if the node's name is the host's own name and
+/// resolves to several local addresses.
 ///
 /// The choice matters, because Vault may listen on only one of these addresses. Also, Vault accepts
 /// a PROXY header only from the source addresses that the operator has listed, and a connection to

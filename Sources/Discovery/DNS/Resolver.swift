@@ -10,8 +10,8 @@ final class Resolver: Sendable {
   typealias Finished = (query: DNSQuery, result: DNSResult)
 
   static let threadsMax = 16
-  /// The most queries that may wait for a thread. If more arrive, the oldest fails, because its
-  /// name comes from an outdated Consul catalog.
+  /// The most queries that may wait for a thread. If more arrive, the oldest fails. The limit is
+  /// twice the longest list from Consul, so the oldest name is probably no longer needed.
   static let waitingMax = 2 * ServiceEntry.instancesMax
 
   private struct State {

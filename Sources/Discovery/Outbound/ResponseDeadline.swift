@@ -3,9 +3,9 @@ import Sys
 /// Lets a request's timeout run across reloads. A reload cancels the request and sends it again, so
 /// with frequent reloads a server that hangs would otherwise never time out.
 struct ResponseDeadline {
-  /// The shortest timeout of a request that is resent after a reload, so that a working server can
-  /// respond. It is shorter than `DiscoveryThread.reloadInterval`, so the next reload cannot cancel
-  /// that request too.
+  /// A resent request's timeout is not cut below this, so that a working server can respond. This
+  /// time is shorter than `DiscoveryThread.reloadInterval`, so the request ends before the next
+  /// reload can cancel it.
   private static let timeoutMin = Duration.seconds(1)
 
   private var deadline: MonotonicTime?

@@ -2,9 +2,9 @@ import Redirect
 package import Sys
 package import Telemetry
 
-/// A seed that shows no serving node gets up to this many series of six probes. One series is not
-/// enough, because the seed may be a busy load balancer. If half of its nodes are sealed, a series
-/// has a 1 in 64 chance of reaching only sealed nodes.
+/// While there is no target, a seed that shows no active or standby node gets up to this many
+/// series of six probes. The seed may be a load balancer, at which each probe reaches a random
+/// node. If half of its nodes are sealed, one series in 64 reaches only sealed nodes.
 private let sampleSeriesMax = 5
 
 /// Runs one round of discovery: until each query, lookup and probe has succeeded or failed, or
