@@ -131,7 +131,7 @@ final class Components {
 
   /// Starts all threads but the log's.
   func start() throws(SystemError) {
-    // Discovery first, because it waits for other hosts.
+    // Start discovery first, because it has to wait for other hosts' responses.
     try discovery.start()
     try stateFile?.start()
     try credentials?.start()
@@ -141,7 +141,8 @@ final class Components {
   private static func setLimits(_ configuration: DaemonConfiguration) throws(CommandError) {
     MemoryLimit.limitArenas(to: configuration.connections.arenasMax(workers: configuration.workers))
     do {
-      // The limits for connections are calculated from the raised limit.
+      // The connection limits were calculated for the raised descriptor limit, so a failure is
+      // fatal.
       try FileDescriptor.raiseLimit()
     } catch {
       let remedy = "RLIMIT_NOFILE: set the soft limit to the hard one (LimitNOFILE= in a unit)"

@@ -2,8 +2,11 @@ import Redirect
 import Sys
 import Telemetry
 
-/// Logs one line for each failover, within two seconds of its end. It is rate-limited, because
-/// nodes can flap. Without probes, `gap_ms` omits the time that Consul takes to report the failure.
+/// Logs one line for each failover, within two seconds of its end. The lines are rate-limited,
+/// because nodes can flap.
+///
+/// Known limit: without probes, the logged outage (`gap_ms`) omits the time that Consul takes to
+/// report the failure.
 struct FailoverLog {
   private let log: Log
   private var limiter = LogLimiter(burst: 20, interval: .seconds(10))

@@ -14,8 +14,7 @@ typealias BoundSocket = (endpoint: Endpoint, socket: ListeningSocket)
 extension DaemonConfiguration {
   /// Connects each HTTP listener with its TLS context and its responder.
   ///
-  /// - Parameters:
-  ///   - contexts: the TLS contexts for clients; nil where they use plain HTTP.
+  /// - Parameter contexts: nil if clients use plain HTTP.
   func httpListeners(
     _ sockets: [BoundSocket], cell: ActiveNodeCell, contexts: Published<TLSContext>?,
     tlsStatus: Published<TLSStatus>,

@@ -1,13 +1,16 @@
 import Sys
 
-/// Decides when to make malloc return free memory to the system: after a quarter of the connections
-/// have closed, and whenever the process has grown by a quarter. Otherwise each worker's arena
-/// stays at its peak size, and each worker may at some time have held all connections.
+/// Decides when to trim, that is, to make malloc return free memory to the system. A trim is due
+/// when the number of connections has fallen by a quarter, or the process has grown by a quarter.
+///
+/// Without trims, each worker's malloc arena stays at its peak size. That adds up, because each
+/// worker may at some time have had all the connections.
 struct MemoryTrim {
-  /// The fewest closed connections, and the least growth, that cause a trim. Below these, there is
-  /// too little memory to return. `connectionsMin` handshakes must use less memory than
-  /// `growthMin`. Otherwise the part of a burst that follows a trim could miss both thresholds, and
-  /// malloc would keep its memory.
+  /// The smallest fall in connections, and the smallest growth in bytes, that cause a trim. Smaller
+  /// changes leave too little memory to return.
+  ///
+  /// Keep the memory of `connectionsMin` handshakes below `growthMin`. After a trim in mid-burst,
+  /// almost that many connections can close without another trim, and malloc keeps their memory.
   private static let connectionsMin = 64
   private static let growthMin: UInt64 = 8 << 20
 

@@ -7,8 +7,8 @@ struct QuickRestart {
   let hasPassthroughPort: Bool
   let hasActivatedClientPorts: Bool
 
-  /// Why the process must drain although it has a permit; nil if its settings allow a quick
-  /// restart.
+  /// Why the process must drain although a permit file allows a quick restart; nil if its settings
+  /// allow that restart too.
   func drainReason(despite permit: RestartPermit) -> DrainReason? {
     if permit != .verifiedBySetup, permit != .settings(digest: settingsDigest) {
       return .changedSettings

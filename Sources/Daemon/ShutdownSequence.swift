@@ -13,18 +13,19 @@ import Sys
 ///
 /// `preparingRestart` and `finishingRelays` are skipped if they have nothing to do.
 ///
-/// The process commits to a quick restart only after `preparingRestart`, so that it can still drain
-/// instead. A stop cannot turn back into a drain. If the preparation were part of the stop, a
-/// failover during it would give held requests 503, and a pause would be forgotten.
+/// `preparingRestart` is a separate stage, because it can still turn into a drain, and `restarting`
+/// cannot. The process drains if a failover begins during the preparation. A restart would then
+/// give held requests 503, and forget a pause.
 ///
-/// Relays are not handed to the next process. With systemd's descriptor store, a host with a
-/// passthrough port would restart in under 2 s. But that would need about 600 lines and a stored
-/// format, and would let a relay outlive the settings that admitted it.
+/// Known limit: a host with a passthrough port always drains, because relays are not handed to the
+/// next process. Handing them over through systemd's descriptor store would allow a restart in
+/// under 2 s. But it would need about 600 lines and a stored format, and a relay could outlive the
+/// settings that admitted it.
 struct ShutdownSequence {
-  /// For this long before a quick restart, each response closes its connection. The connections
-  /// that remain for the stop to close have then been idle for this long, so clients check them
-  /// before reuse. Apache HttpClient checks only after two idle seconds, and does not repeat a
-  /// failed POST.
+  /// For this long before a quick restart, each response closes its connection. So any idle
+  /// connection that the restart closes has been idle for at least this long. That matters to
+  /// Apache HttpClient: it tests a connection before reuse only after two idle seconds, and does
+  /// not repeat a failed POST.
   static let preparationTime = Duration.seconds(3)
 
   let drainDelay: Duration
@@ -60,8 +61,8 @@ struct ShutdownSequence {
     if hasTarget, hasConnections {
       return Step(stage: .preparingRestart(until: now + Self.preparationTime, drainStart: nil))
     }
-    // The permit means that the next process can find a target. If this process has no target, it
-    // ends its holds: its held requests would wait in vain.
+    // If this process has no target, end its holds, because the held requests would wait in vain.
+    // Restart anyway: the permit file means that the next process can find a target.
     return Step(stage: .restarting(schedule(from: now), keepsHolds: hasTarget))
   }
 
@@ -90,7 +91,7 @@ struct ShutdownSequence {
     guard let end = end(of: stage, open: open), now >= end else { return nil }
     switch stage {
     case .preparingRestart:
-      // There was a target at the signal, so a missing one means an election.
+      // This stage begins only with a target. If there is none now, an election has begun.
       let isFailover = destination.node == nil || destination.suspicion == .lasting
       if isFailover { return drain(after: stage, reason: .failover, now: now) }
       if stage.drainStart != nil { return drain(after: stage, reason: .drainHasBegun, now: now) }
@@ -107,7 +108,8 @@ struct ShutdownSequence {
     }
   }
 
-  /// Begins the final drain. If a drain is already under way, its time so far counts.
+  /// Begins the shutdown's drain. If the operator has already started a drain, `drainDelay` counts
+  /// from that start.
   private func drain(after stage: Lifecycle.Stage, reason: DrainReason?, now: MonotonicTime) -> Step
   {
     Step(stage: .draining(since: stage.drainStart ?? now, isFinal: true), drainReason: reason)

@@ -30,7 +30,7 @@ final class StateFile: Sendable {
   }
 
   func start() throws(SystemError) {
-    // Safe: once the thread has started, no other one uses the poller.
+    // Safe: once the new thread has started, no other thread uses the poller.
     nonisolated(unsafe) let poller = try Poller()
     try unsafe poller.add(wakeup.fileDescriptor, .read, token: 0)
     var started: NamedThread? = try NamedThread(named: "state") { [self] in run(unsafe poller) }

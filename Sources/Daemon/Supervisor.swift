@@ -30,7 +30,6 @@ final class Supervisor {
   static let handledSignals = [
     SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2, SignalReader.drain, SignalReader.undrain,
   ]
-  // The poller's tokens: signals, the end of a loop, and the end of a reload.
   private static let signalsToken: UInt64 = 1
   private static let finishedToken: UInt64 = 2
   private static let reloadedToken: UInt64 = 3
@@ -213,7 +212,7 @@ final class Supervisor {
       lifecycle.setDraining(signal == SignalReader.drain, now: .now())
     default:
       if lifecycle.stage.isFinal {
-        // The exit code that a shell reports for a process that the signal itself ended.
+        // Exit with 128 plus the signal's number, as a shell reports for a killed process.
         exitWithoutWorkers(
           .forcedExit,
           """
@@ -232,7 +231,8 @@ final class Supervisor {
     let permit = RestartHandover(environment: configuration.environment)?.takePermit()
     let hasConnections = parts.redirects.clientLoops.slots.inUse > 0
     let destination = parts.cell.destination.load()
-    // Enter the first stage before notifying systemd, so that a drain's health checks already fail.
+    // Enter the first shutdown stage before notifying systemd. If that stage is a drain, health
+    // checks then already fail when systemd reports the stop.
     advance { stage in
       shutdown.first(
         after: stage, permit: permit, hasConnections: hasConnections, destination: destination,
@@ -305,7 +305,7 @@ final class Supervisor {
   }
 
   private func switchLog(isEnabled: Bool) {
-    // Both messages are written while the log is on.
+    // Turn the log on first, so that even the message about disabling it is written.
     parts.logWriter.isEnabled = true
     if isEnabled {
       log.warning(

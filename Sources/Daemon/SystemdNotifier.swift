@@ -14,8 +14,8 @@ final class SystemdNotifier {
   private let manager: ServiceManager
   private let log: Log
   private var hasFailed = false
-  /// State changes that could not be sent yet. They are retried, or systemd could kill a process
-  /// that is serving clients.
+  /// Messages such as `READY=1` that could not be sent yet, and are retried. If one were lost,
+  /// systemd could kill a process that is serving clients.
   private var pending: [[String]] = []
   private var isStopping = false
   /// The last status, without the number of connections.
@@ -96,7 +96,6 @@ final class SystemdNotifier {
     while let next = pending.first, send(next) { pending.removeFirst() }
   }
 
-  /// - Returns: whether it was sent.
   private func send(_ assignments: [String]) -> Bool {
     do {
       try manager.notify(assignments)

@@ -3,11 +3,12 @@ import Synchronization
 import Sys
 import Telemetry
 
-/// Counts and logs the requests that were refused as an `UnsafeRedirect`, for all workers.
+/// Counts and logs, for all workers, the requests that were refused because their client would
+/// mishandle a redirect.
 final class UnsafeRedirectReporter: Sendable {
   private let log: Log
-  /// Each reason has its own log limiter, so that a busy agent's refusals do not hide a refused
-  /// snapshot.
+  /// Each reason has its own log limiter. So many refused writes of a Vault Agent cannot suppress
+  /// the line about one refused snapshot request.
   private let entries = Mutex(
     UnsafeRedirect.allCases.map { (tally: UnsafeRedirectTally($0), limiter: LogLimiter()) })
 

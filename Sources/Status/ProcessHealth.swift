@@ -16,7 +16,8 @@ package struct ProcessHealth: Sendable {
   package var certificateRejections: [CertificateVerdict.Rejection] = []
   /// A line for each changed source file that a sync has rejected, with the cause and the remedy.
   package var refusedSources: [String] = []
-  /// A line for each unusable file for Consul or the nodes, plus a line while a read is blocked.
+  /// A line for each unusable CA, certificate or token file for Consul or the nodes, and a line if
+  /// reading a file hangs.
   package var fileProblems: [String] = []
   package var listenerProblems: [ListenerProblem] = []
   /// Client traffic over the last minute.

@@ -4,12 +4,14 @@ import TLS
 import Telemetry
 
 extension StatusReport {
-  /// The report as JSON; docs/endpoints.md lists the main keys. Only two keys can be absent:
-  /// `passthrough` without a passthrough port, and the `failover` of a change. Long lists are
-  /// truncated to fit `bytesMax`, and `…_left_out` counts the omitted items.
+  /// The report as JSON; docs/endpoints.md lists the main keys. Long lists are truncated to fit
+  /// `bytesMax`, and `…_left_out` counts the omitted items.
   ///
-  /// `verified` says whether the nodes are probed. A node's `certificate_not_after` is the earlier
-  /// expiry of its leaf and its CA, or null if `NodeReport.certificates` is empty.
+  /// - Only two keys can be absent: `passthrough` without a passthrough port, and `failover` in an
+  ///   item of `changes`.
+  /// - `verified` says whether the nodes are probed.
+  /// - A node's `certificate_not_after` is when its leaf or its CA expires, whichever is first. It
+  ///   is null if `NodeReport.certificates` is empty.
   package func json(bytesMax: Int) -> [UInt8] { fitting(bytesMax) { $0.json } }
 
   private var json: [UInt8] {

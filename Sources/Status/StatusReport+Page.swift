@@ -247,7 +247,7 @@ extension StatusReport {
     count == 0 ? "" : "\n<p class=\"note\">… and \(count) more.</p>"
   }
 
-  /// The time of day, with the date if that is another day.
+  /// The time of day, with the date unless it is today.
   private func clock(_ moment: Moment) -> HTML {
     let text = WallClock.text(moment.epochSeconds)
     let isToday = text.prefix(10) == WallClock.text(now.epochSeconds).prefix(10)

@@ -91,8 +91,8 @@ extension StatusReport {
     }
     let causeAndFallback = cause + (fallback.map { ". No active node: \($0)" } ?? "")
     if readiness.isStale, let last = status.lastKnown {
-      // Show the age of the last confirmation, not of the last response: standbys may still
-      // respond.
+      // Show how long ago the active node was last confirmed. The age of the last response would
+      // mislead, because standbys may still respond.
       let age = (now.monotonic - last.monotonic).humanReadable
       return [.alarm("The active node has not been confirmed for \(age)\(causeAndFallback)")]
     }
@@ -136,8 +136,9 @@ extension StatusReport {
       // `expiryProblems` already reports these two causes.
       if [.leafValidity, .intermediateValidity].contains(rejection.cause) { return nil }
       let text = "\(rejection.warning)".clipped(to: 400) + "; \(rejection.remedy)"
-      // A chain that the system's CAs no longer verify is a warning, not an alarm. `PairDecision`
-      // may accept such a chain, because this host may just lack a new public root.
+      // A chain that the system's CAs no longer verify is only a warning. This host may just lack a
+      // new public root that the clients have. For that reason, `PairDecision` may accept the
+      // chain.
       return rejection.cause == .lostSystemTrust ? .warning(text) : .alarm(text)
     }
   }

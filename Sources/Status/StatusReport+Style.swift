@@ -9,7 +9,7 @@ extension StatusReport {
     Referrer-Policy: no-referrer\r\n
     """
 
-  /// Not escaped: never interpolate external input.
+  /// The page's stylesheet. It is inserted without escaping, so never interpolate external input.
   static let style = """
     :root{--back:#f5f6f4;--card:#fff;--text:#1c2326;--soft:#5c676d;--line:#e3e6e2;\
     --fine:#1b7549;--fine-back:#e8f4ec;--warning:#8a5a00;--warning-back:#fdf3dc;\

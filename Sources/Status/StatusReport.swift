@@ -78,8 +78,8 @@ package struct StatusReport: Sendable {
 
   func excerpt<Item>(_ items: [Item]) -> Excerpt<Item> { Excerpt(items, max: itemsMax) }
 
-  /// Whether clients are sent to this node. The address alone does not tell: with
-  /// `--target-template`, several nodes can share one.
+  /// Whether clients are sent to this node. Comparing addresses is not enough: with
+  /// `--target-template`, several nodes can share an address.
   func isActive(_ node: NodeReport) -> Bool {
     node.address == snapshot.node?.target.authority && node.name == snapshot.node?.name
       && node.reason == nil
@@ -147,7 +147,8 @@ extension Expiring {
     if case .serverAuthority(let option, _, _) = self { option } else { "" }
   }
 
-  /// Always false for a CA of Consul or the nodes, which may be a successor added ahead of time.
+  /// Whether the validity starts in the future. Always false for a CA of Consul or the nodes,
+  /// because an operator may add the next CA ahead of time.
   func isNotYetValid(at now: Moment) -> Bool {
     if case .serverAuthority = self { return false }
     return start > now.epochSeconds

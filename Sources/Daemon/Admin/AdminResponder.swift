@@ -105,11 +105,12 @@ final class AdminResponder: PeerAwareResponder {
     }
   }
 
-  /// Whether a request to a loopback listener names a foreign host. A web page can point its own
-  /// DNS name at a loopback address, and the browser would then let the page read the response.
+  /// Whether a request to a loopback listener has a `Host` other than `localhost` or an IP address.
+  /// A web page can point its own DNS name at a loopback address, and the browser would then let
+  /// the page read the response.
   private func isDNSRebinding(host: String) -> Bool {
     guard address.isLoopback, address.family != .unix else { return false }
-    // An IPv6 address has colons, and ends with a bracket.
+    // Remove the port. An IPv6 address has colons of its own, so cut after its bracket.
     let name = host.firstIndex(of: "]").map { host[...$0] } ?? host.prefix { $0 != ":" }
     // An empty name is safe, because no browser sends one.
     return !name.isEmpty && name != "localhost" && SocketAddress(numeric: name, port: 0) == nil
@@ -122,8 +123,8 @@ final class AdminResponder: PeerAwareResponder {
     return values.map { text(bytes, $0) }.joined(separator: ",")
   }
 
-  /// The first 512 bytes, as a string. Strings are slow, and no relevant path, host or `Accept` is
-  /// longer.
+  /// The first 512 bytes of `range`, as a string. The limit saves time, and no relevant path, host
+  /// or `Accept` is longer.
   private func text(_ bytes: Span<UInt8>, _ range: Range<Int>) -> String {
     String(decoding: range.prefix(512).map { bytes[$0] }, as: UTF8.self)
   }

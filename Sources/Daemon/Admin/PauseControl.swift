@@ -35,8 +35,8 @@ final class PauseControl: Sendable {
   }
 
   func start(by peer: SocketAddress) -> Pause.Result {
-    // If the process was frozen, the timer may not have ended an overdue pause yet. End that pause
-    // first, or this request would join it.
+    // If the process was frozen, an earlier pause may be past its deadline and not yet ended. End
+    // that pause first, or this request would not start a new one.
     expire()
     let result = cell.pause()
     guard result == .started else { return result }

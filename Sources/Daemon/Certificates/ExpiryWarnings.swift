@@ -2,7 +2,7 @@ import Sys
 import TLS
 import Telemetry
 
-/// Warns before certificates and CRLs expire, and when they have.
+/// Warns before certificates and CRLs expire, and again at their expiry.
 struct ExpiryWarnings {
   /// How near each certificate or CRL was to its expiry at the last check.
   private var warnedStages: [Expiring: ExpiryStage] = [:]

@@ -6,28 +6,28 @@ import TLS
 import Telemetry
 
 /// Keeps all TLS files up to date. It reloads the listeners' files, rotates ticket keys, and warns
-/// before anything expires. It also checks the files for Consul and the nodes, and reports those
-/// that expire or become unusable.
+/// before anything expires. It also reports if a CA, client certificate or token file for Consul or
+/// the nodes becomes unusable.
 ///
 /// It runs on its own thread, `credentials`. Loading a long CRL takes seconds and a file system can
 /// hang, which on the main thread would delay signals.
 ///
-/// It polls the files when inotify reports a change, and again every 400 ms until they settle. It
-/// also polls every 10 seconds, because some file systems report no changes.
+/// It polls the files when inotify reports a change, and again every 400 ms until they stop
+/// changing. It also polls every 10 seconds, because some file systems report no changes.
 ///
-/// `@unchecked` is safe because after `start` only that thread uses the variables.
+/// `@unchecked` is safe because after `start` only the `credentials` thread uses the variables.
 final class TLSReloader: @unchecked Sendable {
   private static let wakeupToken: UInt64 = 1
   private static let directoriesToken: UInt64 = 2
-  /// The longest sleep of the thread. Each iteration frees the replaced CRLs that no worker uses
-  /// any more.
+  /// The longest sleep of the thread. It wakes this often to free the replaced CRLs that no worker
+  /// uses any more.
   private static let waitMax = Duration.seconds(1)
   private static let settleTime = Duration.milliseconds(400)
   private static let pollInterval = Duration.seconds(10)
   /// How often to check expiry dates, and the files for Consul and the nodes.
   private static let checkInterval = Duration.seconds(30)
-  /// The age at which a ticket key file causes a warning. It should be replaced daily, since a
-  /// ticket lasts a day.
+  /// The age at which a ticket key file causes a warning. The file should be replaced daily, since
+  /// a ticket lasts a day.
   private static let ticketKeyAgeSecondsMax: Int64 = 48 * 3600
 
   /// The context for new connections; nil without a TLS listener.
@@ -57,7 +57,8 @@ final class TLSReloader: @unchecked Sendable {
   private var loggedWarnings: Set<TLSWarning> = []
   private var loggedOutboundFaults: [FileFault] = []
   private var expiry = ExpiryWarnings()
-  /// The modification time of the ticket key file, if it was stale at the last check.
+  /// The ticket key file's modification time, if the last check found the file too old. It prevents
+  /// a repeated warning.
   private var warnedTicketKeys: Int64?
 
   /// Loads all files for the first time; nil if there are none. No thread is started yet.
@@ -135,7 +136,7 @@ final class TLSReloader: @unchecked Sendable {
   // MARK: The thread
 
   private func run(_ poller: Poller) {
-    // Return the memory that startup has freed to the system.
+    // Give the system back the memory that was freed during startup.
     MemoryLimit.returnFreeMemory()
     while true {
       heartbeat.beat()
@@ -238,9 +239,8 @@ final class TLSReloader: @unchecked Sendable {
     warn()
   }
 
-  /// Logs each warning once, and again after a reload. While the log is off, warnings wait for the
-  /// first check after it is turned on. The admin listener shows the warnings even while the log is
-  /// off.
+  /// Publishes the warnings for the admin listener, and logs them. Each is logged once, and again
+  /// after a reload. While the log is off, logging waits for the first check after it is turned on.
   private func warn() {
     // Warnings and rejections change even without a reload, as certificates become valid and
     // expire.

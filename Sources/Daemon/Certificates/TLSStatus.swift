@@ -8,18 +8,19 @@ struct TLSStatus: Sendable {
   /// The maximum number of certificates of each role, and of CRLs, in the metrics. A file can have
   /// hundreds of CAs; those that expire first are exported.
   private static let samplesMax = 32
-  /// Labels are clipped to this length. Names and serial numbers are unbounded, but a response is
-  /// not.
+  /// Metric labels are clipped to this length, because names and serial numbers can be arbitrarily
+  /// long.
   private static let labelBytesMax = 96
 
   /// The certificates and CRLs of the TLS listeners; nil without one.
   var listener: [Expiring]?
-  /// The client certificates for Consul and the nodes, and the longest-lived of Consul's CAs and of
-  /// the nodes' CAs. A replaced file is noticed within a minute, or at once on SIGHUP.
+  /// The certificates for outgoing connections: our client certificates, the CA of Consul that
+  /// expires last, and the nodes' CA that expires last. A replaced file is noticed within a minute,
+  /// or at once on SIGHUP.
   ///
-  /// No CA is listed where the system's CAs are used, verification is skipped, or TLS is not used:
-  /// without probes, with `http://` in every `--vault-addr` or `--vault-seed`, or with Consul over
-  /// plain HTTP.
+  /// No CA is listed if the system's CAs are used, or verification is skipped. Nor is one listed
+  /// without TLS: if probes are off, every `--vault-addr` or `--vault-seed` is `http://`, or Consul
+  /// is reached over plain HTTP.
   var outbound: [Expiring] = []
   /// Warnings about the loaded TLS files, except those about expiry.
   var warnings: [TLSWarning] = []
@@ -33,8 +34,8 @@ struct TLSStatus: Sendable {
   var outboundFaults: [FileFault] = [] { didSet { noteFileProblems() } }
   /// Whether the `credentials` thread, which reads the TLS files, hangs.
   var isStuck = false { didSet { noteFileProblems() } }
-  /// Whether `fileProblems` has ever had an entry. The failures gauge then stays in the metrics, so
-  /// that it returns to 0 instead of vanishing.
+  /// Whether `fileProblems` has ever had an entry. `tls_reload_consecutive_failures` then stays in
+  /// the metrics, so that it returns to 0 instead of vanishing.
   private(set) var hasHadFileProblems = false
   private(set) var successes = 0
   private(set) var failures = 0

@@ -10,7 +10,7 @@ import Telemetry
 struct TicketKeyRotation {
   private static let retryTime: Duration = .seconds(60)
 
-  /// The keys, which stay in one ring as long as the process runs.
+  /// The keys. A rotation changes this object's content, and never replaces the object.
   let ring: TicketKeyRing
   private let path: String?
   private let log: Log

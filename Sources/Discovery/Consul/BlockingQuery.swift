@@ -1,6 +1,7 @@
 /// How current the responding server's data is (Consul's documentation, "Consistency Modes").
 struct ConsulFreshness: Equatable, Sendable {
-  /// If a response is older than this, the leader is queried instead.
+  /// If the Consul server has not heard from its leader for longer than this, the query is repeated
+  /// at Consul's leader.
   static let lastContactMax = Duration.seconds(10)
   /// Stands in for an `X-Consul-LastContact` that is malformed or out of range, so that the
   /// response counts as too old.
@@ -10,8 +11,9 @@ struct ConsulFreshness: Equatable, Sendable {
   let knowsLeader: Bool?
   /// How long ago the server last heard from its leader; nil if the response does not say.
   let lastContact: Duration?
-  /// Whether the response comes from Consul's streaming backend. A streaming agent does not know
-  /// Consul's leader, so its headers about the leader are ignored.
+  /// Whether the agent responded from Consul's streaming backend, which is a local copy of the
+  /// data. The agent then does not know Consul's leader, so the headers about the leader are
+  /// ignored.
   let isStreamed: Bool
 
   init(_ response: OutboundResponse) {
@@ -73,8 +75,8 @@ struct BlockingQuery {
       // The index went back, so the next query starts without one.
       self.index = nil
     } else {
-      // Send at least 1. Consul does not block on index 0, so the queries would repeat without a
-      // pause.
+      // Send at least 1. Consul does not block on index 0, so the queries would repeat without
+      // delay.
       index = max(1, next)
     }
     return true

@@ -4,14 +4,13 @@ import Sys
 extension MemberList {
   /// Builds the list from one response of Consul. So that all redirectors agree, the members are
   /// sorted by `Liveness`, then active ones first, then newest registration first, then by name.
+  /// Two healthy instances with the tag `active` are normal after a failover
+  /// (hashicorp/vault#18061).
   ///
-  /// Two healthy instances with the tag `active` are not an error, because that is normal after a
-  /// failover (hashicorp/vault#18061).
-  ///
-  /// For 50 s after a restore, Consul still lists the original cluster's nodes. Comparing the
-  /// catalog with `/v1/agent/members` would detect them, but is deliberately not done: an agent
-  /// sees only its own network segment, so a healthy site could lose every node. This is untested
-  /// with segments.
+  /// Known limit: a Consul that was restored from a snapshot lists the original cluster's nodes for
+  /// 50 s. Filtering by `/v1/agent/members` would remove them. But an agent sees only its own
+  /// network segment, so that filter could drop every node of a healthy site. Segments are
+  /// untested.
   init(_ response: [ServiceEntry], rules: SelectionRules) {
     let rules = rules.resolvingAuto(for: response)
     let instances = Duplicates.removed(from: response, rules: rules)
@@ -61,8 +60,8 @@ extension MemberList {
 }
 
 /// How likely an instance is to be running, judging by its checks; the best case is first. Only the
-/// first members of a list are probed, so dead registrations must sort after a leader whose tag or
-/// check is not yet up to date.
+/// first members of a list are probed. So dead instances must sort last, or they could displace a
+/// new leader that Consul does not yet mark as active.
 private enum Liveness: Comparable {
   case passing
   /// The instance has no check, or only checks with the status `warning`.
@@ -103,11 +102,10 @@ extension ServiceEntry {
   }
 }
 
-// How the rules classify one instance.
 extension SelectionRules {
-  /// Returns these rules with the mode `auto` replaced by `tag` or `check`. One mode applies to all
-  /// instances of a response. `--checkid service:vault` (`oldDefaultCheck`) also becomes `tag` if
-  /// no instance has that check.
+  /// Returns these rules with the mode `auto` replaced by `tag` or `check`, for the whole response.
+  /// `--checkid service:vault`, the Python redirector's default, also becomes `tag` if no instance
+  /// has that check.
   func resolvingAuto(for entries: [ServiceEntry]) -> SelectionRules {
     var rules = self
     let oldDefault = Self.oldDefaultCheck

@@ -21,7 +21,6 @@ package struct ConsulAccess: Hashable, Sendable {
   package var security = OutboundSecurity()
   private(set) var warnings: [String] = []
 
-  /// - Parameter endpoints: at least one.
   package init(endpoints: [ConsulEndpoint]) {
     precondition(!endpoints.isEmpty, "a watch without an address")
     self.endpoints = endpoints
@@ -166,9 +165,9 @@ package struct ConsulEndpoint: Hashable, Sendable {
   ///
   /// - Parameters:
   ///   - forcesTLS: the value of `CONSUL_HTTP_SSL`. If true, even an `http://` address uses TLS.
-  ///   - option: the name that errors show. With `CONSUL_HOST_PORT`, the positional argument, the
-  ///     address needs a port or a scheme. Otherwise a stray word, such as the `true` of
-  ///     `--https true`, would be taken for a host.
+  ///   - option: the name that errors show. If it is `CONSUL_HOST_PORT` (the positional argument),
+  ///     the address needs a port or a scheme. This keeps a stray word, such as the `true` of
+  ///     `--https true`, from being taken for a host.
   /// - Throws: `.invalid`, naming `option`.
   package init(_ text: String, forcesTLS: Bool, option: String) throws(DiscoveryError) {
     func invalid(_ reason: String) -> DiscoveryError { .invalid(option: option, reason: reason) }
@@ -178,7 +177,7 @@ package struct ConsulEndpoint: Hashable, Sendable {
     let url = URLParts(text)
     usesTLS = forcesTLS || url.scheme == "https"
     let schemePort: UInt16 = usesTLS ? 443 : 80
-    // `unix:8500` is a host and a port.
+    // `unix:8500` means port 8500 of a host named "unix", and not a socket.
     if text.lowercased().hasPrefix("unix:"), url.scheme != nil || hostAndPort(url.authority) == nil
     {
       guard url.authority.isEmpty, (1...107).contains(url.path.utf8.count) else {

@@ -13,7 +13,7 @@ struct ConsulSecrets: Equatable, Sendable {
       password = []
       return
     }
-    // As sent in the header field (RFC 7617 §2).
+    // Basic authentication sends the credentials in Base64 (RFC 7617 §2).
     let sent = Data(credentials.utf8).base64EncodedString()
     let plain = String(credentials.drop { $0 != ":" }.dropFirst())
     password = Self.forms(of: plain) + Self.forms(of: sent)
@@ -29,7 +29,6 @@ struct ConsulSecrets: Equatable, Sendable {
     if tokens.count > Self.tokensMax { tokens.removeFirst() }
   }
 
-  /// The secret itself, and its percent-encoded form.
   private static func forms(of secret: String) -> [String] {
     let encoded = percentEncoded(secret)
     return encoded == secret ? [secret] : [secret, encoded]

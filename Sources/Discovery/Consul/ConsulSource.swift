@@ -14,8 +14,8 @@ struct ConsulSource: MemberSource {
   private let settings: ConsulSettings
   private let context: SourceContext
   private var watch: ConsulWatch
-  /// How many more queries must fail before every agent counts as tried; 0 once Consul has returned
-  /// a list.
+  /// How many more queries must fail before each configured Consul agent has been tried once; 0
+  /// once Consul has returned a list.
   private var untried: Int
   /// Whether the token file is being read because of a reload. `handle(token:now:)` logs a read
   /// error only in that case.
@@ -106,15 +106,15 @@ package struct ConsulSettings: Sendable {
   /// The service's name, of 1 to 253 bytes.
   package var service: String
   package var rules: SelectionRules
-  /// The pause between two queries if Consul gives no index to block on.
+  /// The time between two queries if Consul gives no index to block on.
   package var pollInterval: Duration
   /// How long Consul may hold a query while nothing changes. Consul adds up to a sixteenth as
   /// jitter.
   package var wait: Duration
   /// `--verify-target`; nil if Consul's catalog is trusted without a probe.
   package var verification: ProbeSettings?
-  /// The upper limit of both the back-off and the timeout of a query to Consul's leader. Such a
-  /// query takes seconds to fail while Consul has no leader.
+  /// Limits two times: the back-off after a failure, and the timeout of a query to Consul's leader.
+  /// While Consul has no leader, such a query takes seconds to fail.
   var retryTimeMax = Backoff.limit
 
   /// - Throws: `.invalid`, naming `--service` if its length is wrong, or `--verify-target` if

@@ -10,7 +10,8 @@ struct ConsulWatch {
     case instances([ServiceEntry], MemberList.Completeness, warning: String?)
     /// An error, or no response: nothing new is known.
     case failure(String)
-    /// The query is being repeated: the response was too old, or a retry of the first agent failed.
+    /// Nothing to report, and the next query follows at once. Either the response was too old, or
+    /// an attempt to return from a fallback agent to the first agent failed.
     case repeating
   }
 
@@ -23,8 +24,8 @@ struct ConsulWatch {
   /// this timeout.
   static let failbackInterval = Duration.seconds(60)
   static let failbackTimeout = Duration.seconds(2)
-  /// Vault's default port. If a query to this port fails, the operator may have given Vault's
-  /// address for Consul's. The error alone does not show that if Vault uses TLS or is a standby.
+  /// Vault's default port. If a query to this port fails, the error suggests that the address is
+  /// Vault's and not Consul's. The port is the only clue if Vault uses TLS or is a standby.
   private static let vaultPort: UInt16 = 8200
 
   private let source: ConsulSettings
@@ -44,15 +45,16 @@ struct ConsulWatch {
   /// leader is being queried.
   private var staleResponse: (entries: [ServiceEntry], reason: String)?
   private var queriesLeader: Bool { staleResponse != nil }
-  /// While the first agent is being retried: the agent to return to if that retry fails.
+  /// The index of the fallback agent that was in use before the present retry of the first agent.
+  /// Queries return to that agent if the retry fails. Nil outside such a retry.
   private var fallbackAgent: Int?
   private var nextFailback = MonotonicTime.zero
   /// When to send the next query without an index. If the agent uses Consul's streaming backend,
   /// responses to blocking queries do not say how old the data is. So such an agent gets a query
   /// without an index once per `source.wait`.
   private var nextNonBlocking = MonotonicTime.zero
-  /// Until this time Consul may still be rebuilding its catalog, so a missing node may still
-  /// exist.
+  /// Until this time, a node that Consul does not list may still exist. Consul's index has just
+  /// gone back, so its catalog may still be incomplete.
   private var rebuiltUntil = MonotonicTime.zero
   /// When each agent's Retry-After ends (RFC 9110 §10.2.3).
   private var retryAfterEnds: [Int: MonotonicTime] = [:]
@@ -70,8 +72,8 @@ struct ConsulWatch {
   init(_ source: ConsulSettings, userAgent: String) {
     self.source = source
     self.userAgent = userAgent
-    // Limits the query rate. It allows at least four queries per `source.wait`, which is twice what
-    // an agent with Consul's streaming backend needs.
+    // Limits the query rate, but allows at least four queries per `source.wait`. An agent with
+    // Consul's streaming backend needs two (see `nextNonBlocking`).
     bucket = TokenBucket(capacity: 16, refill: min(.seconds(1), source.wait / 4))
     secrets = ConsulSecrets(credentials: source.access.credentials)
     if case .text(let text) = source.access.token { token = text }
@@ -210,7 +212,6 @@ struct ConsulWatch {
     return outcome(entries, response, now: now)
   }
 
-  /// Schedules the next query after a usable response.
   private mutating func scheduleNext(
     _ response: OutboundResponse, isStreamed: Bool, now: MonotonicTime
   ) {
@@ -234,11 +235,12 @@ struct ConsulWatch {
       let warning = "consul hides nodes from this token; it needs service:read and node:read"
       return .instances(entries, .partial, warning: warning)
     }
-    // ACLs may hide nodes without the header above: Consul omits it without a token, in a streamed
-    // response, and before 1.11. So an empty list without a token is a fault, which makes the setup
-    // command refuse. It is no fault while Consul rebuilds its catalog, or if the agent's default
-    // policy is `allow`, although the servers may still hide nodes. Agents send that policy since
-    // 1.9, even without ACLs.
+    // An empty list without a token counts as a token fault, which makes the setup command refuse.
+    // ACLs may be hiding the nodes: Consul omits the header above without a token, in a streamed
+    // response, and before 1.11. There are two exceptions:
+    // - The agent's default ACL policy is `allow`, although the servers may still hide nodes.
+    //   Agents send that policy since 1.9, even without ACLs.
+    // - Consul is rebuilding its catalog.
     let defaultPolicy = response.fields["x-consul-default-acl-policy"]
     if entries.isEmpty, token == nil, defaultPolicy != "allow", now >= rebuiltUntil {
       faults.insert(.consulToken)
@@ -339,9 +341,9 @@ struct ConsulWatch {
     }
   }
 
-  /// Makes a read of the token file and a query due at once, without back-off. The caller cancels
-  /// the open query, and the next query inherits its deadline if it goes to the same agent (see
-  /// `ResponseDeadline`).
+  /// Makes the caller read the token file and send a query at once, without back-off. The caller
+  /// must cancel the open query. If the next query goes to the same agent, it keeps the cancelled
+  /// query's deadline (see `ResponseDeadline`).
   mutating func reload(now: MonotonicTime) {
     requestToken()
     backoff.succeed()

@@ -1,21 +1,21 @@
 import Redirect
 
-/// Finds the instances in Consul that are one Vault node, such as Vault's own registration and a
-/// hand-written service definition.
+/// Removes duplicates if Consul lists one Vault node twice. Typically, Vault registers itself, and
+/// the operator has also written a service definition by hand.
 ///
-/// Instances are grouped by Consul node, port and target, and one instance of each group is kept.
-/// Selection, the status, the metrics and the diagnosis see only the kept instance. These limits
-/// are deliberate:
+/// Instances with the same Consul node, port and redirect URL are duplicates, unless their service
+/// addresses differ. Only one of them is kept for selection, the status, the metrics and the
+/// diagnosis.
 ///
-/// - Instances with different targets are not merged. The node then counts twice, which can hide a
-///   missing node from the alerts.
-/// - Nothing is merged if checks mark the active node and `--checkid` is not set. Without probes,
-///   `--select check` can then choose a standby. To prevent that, set `--checkid` to the
-///   hand-written definition's check.
-/// - Different nodes that share a target are each listed and counted.
-/// - Tags and checks are not combined. So maintenance of a service counts only on the kept
-///   instance. If probes are off and only the hand-written definition has a tag in `--require-tag`,
-///   the operator must also set `--checkid`.
+/// Known limits:
+/// - A node that is listed with two redirect URLs counts twice. That can hide a missing node from
+///   the alerts.
+/// - With `--select check` and no `--checkid`, no duplicate is removed. Without probes, a standby
+///   can then be chosen. The remedy is to set `--checkid` to the hand-written check.
+/// - Different nodes that share a redirect URL are each listed and counted.
+/// - The removed instance's tags and checks are ignored, even its maintenance mode. So if only the
+///   hand-written instance has a tag of `--require-tag`, Vault's `active` tag is lost. The operator
+///   then needs probes or `--checkid`.
 enum Duplicates {
   private struct GroupKey: Hashable {
     let nodeName: String
@@ -28,8 +28,9 @@ enum Duplicates {
   ///
   /// - Parameter rules: the result of `resolvingAuto`.
   static func removed(from instances: [ServiceEntry], rules: SelectionRules) -> [ServiceEntry] {
-    // Without a check ID, nothing is merged: any instance whose checks pass counts as active, and
-    // the check that Vault registers passes on standbys too.
+    // Without a check ID, keep the duplicates, because the checks do not show which instance to
+    // keep. Any instance whose checks pass counts as active, and Vault's check passes on standbys
+    // too.
     if rules.mode == .check(id: nil) { return instances }
 
     let groups = Dictionary(grouping: instances.indices) { index in

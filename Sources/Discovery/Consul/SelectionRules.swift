@@ -56,7 +56,7 @@ package enum TargetRule: Hashable, Sendable {
   /// The address tagged `wan` or `lan`: the service's, or else the node's.
   case wan
   case lan
-  /// A URL with placeholders, which has its own scheme.
+  /// `--target-template`: a URL with placeholders. It has its own scheme.
   case template(TargetTemplate)
 }
 

@@ -16,8 +16,8 @@ struct ServiceEntry: Equatable, Sendable {
   var port: Int
   var serviceTaggedAddresses: [String: TaggedAddress]
   var tags: [String]
-  /// Consul's index at the last change of this instance. A change of its Consul node does not
-  /// count.
+  /// Consul's index at the last change of this instance, so a higher value is newer. A change of
+  /// its Consul node does not count.
   var modifyIndex: UInt64
   var checks: [Check]
 
@@ -111,7 +111,6 @@ extension ServiceEntry.Check: Decodable {
   init(from decoder: any Decoder) throws {
     let fields = try decoder.container(keyedBy: Key.self)
     id = try fields.decodeIfPresent(String.self, forKey: .checkID) ?? ""
-    // A check without a status counts as critical.
     status = try fields.decodeIfPresent(String.self, forKey: .status) ?? "critical"
     serviceID = try fields.decodeIfPresent(String.self, forKey: .serviceID) ?? ""
     // Clipped to limit memory, because a check's output can be as long as the whole response.

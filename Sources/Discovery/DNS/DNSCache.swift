@@ -5,11 +5,11 @@ import Sys
 /// libcurl, because some versions of libcurl stop all transfers while a lookup hangs. `Inventory`
 /// owns the cache, and `Driver` runs the cache's due lookups in a `Resolver`.
 ///
+/// Terms in this folder's identifiers:
 /// - A *dialed* name is one that discovery connects to.
 /// - A *shared* name has a separate node at each address, as a Kubernetes headless service has.
 /// - An *own* name is this host's name, if it resolves to several local addresses. It is one node.
-/// - The *pinned* addresses of a name are those that a request tries. They are unrelated to the
-///   cluster pin.
+/// - `pinned` gives the addresses that a request tries. It is unrelated to `--cluster-id`.
 struct DNSCache {
   /// A connection tries at most this many addresses of a name. This host's own name has no limit.
   private static let addressesMax = 4
@@ -68,7 +68,7 @@ struct DNSCache {
     return member
   }
 
-  /// Sets the names to keep resolved.
+  /// Sets the names to keep resolved. Discovery connects to those in `dialed`.
   mutating func replace(dialed: Set<String>, others: Set<String>, reported: Set<String>) {
     names = Dictionary(
       uniqueKeysWithValues: dialed.union(others).map { host in
@@ -130,8 +130,8 @@ struct DNSCache {
     let addresses = probe.endpoint.addresses
     let hasFailed = !probe.report.state.isVaultRunning
     let hasNewFamily = names[host]?.recordProbe(at: addresses, responds: !hasFailed) ?? false
-    // Resolve again: a failed node may have a new address, and a missing active node may be at an
-    // address that is not yet known.
+    // Resolve the name again. A failed node may have a new address. And if there is no target, the
+    // active node may be at an address that is not yet known.
     if hasFailed || probe.current == nil { resolveSoon(host, now: now) }
     // The target's address is kept even after a failure: the target is still probed, and may
     // recover.

@@ -1,6 +1,6 @@
-/// Chooses which address family to probe if a name has both the IPv4 and the IPv6 addresses of the
-/// nodes. Vault often listens on only one family. Clients are sent to the probed address, so the
-/// resolver's preferred family wins whenever a node responds there.
+/// Chooses whether to probe the nodes over IPv4 or IPv6, if a name has addresses of both families.
+/// Vault often listens on only one family. The resolver's preferred family is chosen whenever a
+/// node responds there, because clients are sent to the probed address.
 struct FamilyChoice {
   enum Stage {
     case preferred

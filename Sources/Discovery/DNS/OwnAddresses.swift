@@ -4,9 +4,10 @@ import Sys
 /// Chooses the address of a node on this host, if the node's name is the host's own name and
 /// resolves to several local addresses.
 ///
-/// The choice matters, because Vault may listen on only one of these addresses. Also, Vault accepts
-/// a PROXY header only from the source addresses that the operator has listed, and a connection to
-/// a local address has that same address as its source.
+/// The choice matters for two reasons:
+/// - Vault may listen on only one of these addresses.
+/// - Vault accepts a PROXY header only from listed source addresses. On a connection within one
+///   host, the chosen address is also the source address.
 struct OwnAddresses {
   /// Routes are looked up for at most this many addresses of other nodes. Each lookup costs three
   /// system calls, and nodes rarely need different routes.
@@ -17,9 +18,11 @@ struct OwnAddresses {
   let dns: DNSCache
   let sourceAddress: (_ peer: SocketAddress) -> SocketAddress?
 
-  /// The local addresses to try first for `host`: those that Consul or a seed gives for the node,
-  /// then those from which this host reaches the other nodes. Nil if none is known yet, and a
-  /// configured name still awaits its lookup.
+  /// The local addresses to try first for `host`, in this order:
+  /// 1. The addresses that Consul or a seed gives for the node.
+  /// 2. The source addresses from which this host reaches the other nodes.
+  ///
+  /// Nil if none is known yet, and a name in the options still awaits its lookup.
   func preferred(for host: String) -> [String]? {
     let local = Set(dns[host].lastResponse.map(\.address.host))
     let own = members.filter { $0.url.host == host }

@@ -3,20 +3,20 @@ import Sys
 /// The addresses of one host name, and when to resolve it again. Its lookups never overlap.
 struct ResolvedName {
   static let interval = Duration.seconds(10)
-  /// The shortest pause between two lookups, while a node fails or none is active.
+  /// The shortest time between two lookups. It applies while a node fails or no node is active.
   static let shortestInterval = Duration.seconds(1)
   /// How long an address is remembered after DNS stops returning it. A name server may return a
   /// different subset of the addresses each time (Consul returns three).
   static let retention = Duration.seconds(60)
 
-  /// Whether discovery connects to this name. Other names are resolved only to learn where a target
-  /// is, and may fail to resolve.
+  /// Whether discovery connects to this name. Other names are resolved only to learn the addresses
+  /// behind a redirect URL, and their lookups may fail.
   var isDialed = false
   /// Whether lookups are counted and their failures logged: true for names in the options, and for
-  /// the target's name. Other names may vanish without a fault, as when a node is replaced.
+  /// the target's name. It is normal for other names to vanish, as when a node is replaced.
   var isReported = false
-  /// When the next lookup is due. Nil while a lookup is running, unless the next one has already
-  /// been requested.
+  /// When the next lookup is due. It becomes nil when a lookup starts, and is set again at the
+  /// latest when that lookup ends.
   var dueAt: MonotonicTime? = .zero
   /// If this is the local host's name (`isOwn`): the addresses to try first, in order. Nil until
   /// `OwnAddresses` has chosen them, and meanwhile the name counts as unresolved.
@@ -28,9 +28,9 @@ struct ResolvedName {
   /// response come first, in that response's order.
   private var found: [(address: ResolvedAddress, at: MonotonicTime)] = []
   private var earliest = MonotonicTime.zero
-  /// `sharedAt` is when DNS last showed several nodes behind this name; nil once that is older than
-  /// `retention`. `returnedAt` is when DNS last returned an address again after omitting it.
+  /// When DNS last showed several nodes behind this name; nil once that is older than `retention`.
   private var sharedAt: MonotonicTime?
+  /// When DNS last returned an address again after omitting it.
   private var returnedAt: MonotonicTime?
   private var family = FamilyChoice()
 
@@ -38,8 +38,8 @@ struct ResolvedName {
   var isShared: Bool { sharedAt != nil }
   /// Whether the name is this host's own, with several local addresses that are all one node's.
   var isOwn: Bool { found.first?.address.isOfOwnName == true }
-  /// Whether the last response has several addresses of one family, and so shows several nodes.
-  /// False for this host's own name.
+  /// Whether the last DNS response has several IPv4 or several IPv6 addresses, which means several
+  /// nodes. False for this host's own name.
   var hasSeveralAddresses: Bool {
     let addresses = Set(lastResponse.map(\.address))
     return !isOwn && addresses.count > Set(addresses.map(\.family)).count
@@ -60,8 +60,8 @@ struct ResolvedName {
     return lastResponse.sorted { rank($0.address) < rank($1.address) }
   }
 
-  /// The remembered addresses to probe. They are normally of one family (see `FamilyChoice`), so
-  /// that a node with IPv4 and IPv6 is probed once.
+  /// The addresses to probe, including those that DNS has recently stopped returning. They are
+  /// normally all IPv4 or all IPv6 (see `FamilyChoice`), so that a node with both is probed once.
   var onePerNode: [ResolvedAddress] {
     let (preferred, other) = byFamily
     return switch family.stage {
@@ -143,8 +143,9 @@ struct ResolvedName {
       return (resolved, now)
     }
     found += old.filter { isRecent($0.at) && !new.contains($0.address.address) }
-    // An address that comes back once may be a node that has moved back. If addresses keep coming
-    // back, the name server is rotating through several nodes.
+    // Detect a name server that returns a different node each time: addresses then keep leaving its
+    // responses and coming back. One return is no proof, because a single node may have moved back
+    // to its old address.
     let hasReturned = old.contains { $0.at != old.first?.at && new.contains($0.address.address) }
     let rotates = hasReturned && (isRecent(returnedAt) || isRecent(sharedAt))
     if hasSeveralAddresses || rotates { sharedAt = now }

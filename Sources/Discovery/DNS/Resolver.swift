@@ -74,7 +74,6 @@ final class Resolver: Sendable {
     }
   }
 
-  /// Resolves this query, and then those in the queue.
   private func work(from first: DNSQuery, _ resolve: (DNSQuery) -> DNSResult) {
     var next: DNSQuery? = first
     while let query = next {
@@ -151,9 +150,10 @@ extension DNSQuery {
   /// Drops link-local addresses if there are others, and marks the addresses of this host's own
   /// name.
   ///
-  /// nss-myhostname and systemd-resolved give the host's name every local address, even a container
-  /// bridge's, but that name is still one node. Local addresses alone are not enough to mark a
-  /// name, because any other name may stand for a load balancer or several nodes on this host.
+  /// The mark means that all the addresses are one node's. It is needed because nss-myhostname and
+  /// systemd-resolved give the host's name every local address, even a container bridge's. No other
+  /// name is marked: even with only local addresses, it may stand for a load balancer or several
+  /// nodes.
   ///
   /// - Parameter interfaces: returns this host's current addresses. A bridge can appear at any
   ///   time.

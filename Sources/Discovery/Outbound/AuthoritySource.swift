@@ -45,7 +45,7 @@ package struct AuthoritySource: Hashable, Sendable {
 }
 
 extension Environment {
-  /// OpenBao's name for a variable, such as `BAO_CLIENT_CERT`, if that is set, and otherwise Vault's.
+  /// The name of the variable with this suffix: `BAO_…` if that is set, and otherwise `VAULT_…`.
   func vaultVariable(_ end: String) -> String {
     self["BAO_" + end] != nil ? "BAO_" + end : "VAULT_" + end
   }

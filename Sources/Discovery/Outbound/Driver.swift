@@ -20,7 +20,6 @@ struct Driver {
     self.time = time
   }
 
-  /// Starts the requests and lookups that are due.
   func send(_ machine: DiscoveryMachine) {
     Self.readToken(for: machine, time: time)
     let now = time.now()
@@ -34,7 +33,7 @@ struct Driver {
     machine.handle(token: token, now: time.now())
   }
 
-  /// Waits for results, until `deadline` at most, and passes them on.
+  /// Waits for results, until `deadline` at most, and passes them to `machine`.
   func receive(_ machine: DiscoveryMachine, until deadline: MonotonicTime) {
     let next = min(machine.nextAt ?? deadline, deadline)
     let events = loop.turn(timeout: max(.zero, next - time.now().monotonic))

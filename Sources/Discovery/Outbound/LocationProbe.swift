@@ -56,7 +56,7 @@ package struct LocationProbe {
     OutboundRequest(
       usesTLS: target.scheme == .https, host: target.host, port: port, addresses: addresses,
       path: "/v1/sys/health",
-      // Without the second header, a standby of OpenBao may forward the request.
+      // Without `X-Vault-Inconsistent`, an OpenBao standby may forward the request.
       fields: [("X-Vault-Request", "true"), ("X-Vault-Inconsistent", "fail")],
       timeout: Self.timeout, connectTimeout: Self.timeout, bodyBytesMax: 64 << 10,
       security: security)
@@ -76,8 +76,8 @@ package struct LocationProbe {
       default: outcome
       }
     case .unknownIssuer:
-      // Check the name separately. An unknown issuer hides a wrong name, which would fail even the
-      // clients that trust the CA.
+      // libcurl stops at an unknown issuer, before it checks the name. So check the name
+      // separately: a wrong name would fail even the clients that trust the CA.
       let transfer = Transfer(request)
       transfer.verifyNameOnly()
       let second = Self.outcome(of: transfer)

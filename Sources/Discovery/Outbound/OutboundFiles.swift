@@ -15,8 +15,8 @@ package struct FileFault: Equatable, Sendable {
     self.hasEarlierContent = hasEarlierContent
   }
 
-  /// The error's text, for finding duplicates. For a TLS file, it omits the options that name the
-  /// file.
+  /// The error's text, for finding duplicates. Two options can name the same TLS file, so the text
+  /// omits the options.
   fileprivate var cause: String {
     if case .credentials(_, let cause) = error { "\(cause)" } else { error.message }
   }
@@ -46,8 +46,10 @@ package struct OutboundFiles: Sendable {
 
   private var consulUsesTLS: Bool { consul?.endpoints.contains(where: \.usesTLS) ?? false }
 
-  /// The certificates whose expiry is watched: our client certificates, and the CA that expires
-  /// last in each configured set of CAs that verifies a server. It reads no file.
+  /// The certificates whose expiry is watched. It reads no file.
+  /// - Our client certificates.
+  /// - The CA that expires last among Consul's configured CAs, and likewise among the nodes'. CAs
+  ///   that verify no server are left out.
   package var expiring: [Expiring] {
     let consul = consulUsesTLS ? consul?.security : nil
     let clients = [nodes, consul].flatMap { $0?.expiringClient ?? [] }

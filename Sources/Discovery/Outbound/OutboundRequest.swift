@@ -1,6 +1,5 @@
 import Redirect
 
-/// One GET request, with everything that a transfer needs.
 struct OutboundRequest: Sendable {
   enum Service { case consul, vault }
 
@@ -12,7 +11,7 @@ struct OutboundRequest: Sendable {
   /// The IP addresses to connect to; empty if `host` is itself an IP address.
   ///
   /// The caller resolves the name, because before libcurl 7.87 a hanging lookup stops all
-  /// transfers. Fixed addresses also show which node sent a 200.
+  /// transfers. The caller then also knows which node responded, if the name has several.
   var addresses: [String] = []
   /// The Unix socket to connect to instead of the host.
   var unixSocket: String?
@@ -29,8 +28,8 @@ struct OutboundRequest: Sendable {
   var security: OutboundSecurity
   /// If the connection has reached this age, it is closed after the response. Nil means no limit.
   var connectionAgeMax: Duration?
-  /// After a response with one of these statuses, the connection stays open whatever its age,
-  /// because the next request must reach the same node.
+  /// After a response with one of these statuses, the connection stays open whatever its age. A
+  /// leader query follows, and must reach the same node even through a load balancer.
   var followedStatuses: [Int] = []
   /// Whether `TransferLoop` watches the idle connection after the response, and reports when it
   /// closes.
@@ -60,9 +59,9 @@ struct OutboundRequest: Sendable {
     return serverName.map { _ in authority }
   }
 
-  /// The host that libcurl connects to: the only address, or an invented name that stands for
-  /// several; nil if `addresses` is empty. The name changes with the addresses, so that libcurl
-  /// reuses no connection to an old address.
+  /// The host that libcurl connects to; nil if `addresses` is empty. A single address is used as it
+  /// is. For several, this is a made-up name, which `pinnedAddresses` resolves. The name is built
+  /// from the addresses, so that libcurl reuses no connection after they change.
   var pinned: String? {
     guard let first = addresses.first else { return nil }
     if addresses.count == 1 { return bracketed(first) }
@@ -70,21 +69,18 @@ struct OutboundRequest: Sendable {
     // Hash a long label: libcurl limits a name to 255 bytes, and a host with containers has many
     // addresses.
     if label.utf8.count > 200 { label = String(UInt(bitPattern: label.hashValue), radix: 16) }
-    // No name server is queried for `.invalid` (RFC 6761 §6.4): `pinnedAddresses` supplies the
-    // addresses. The prefix `at-` is there because a leading `-` or `+` is special in
-    // CURLOPT_RESOLVE.
+    // `.invalid` keeps the name away from name servers (RFC 6761 §6.4). `at-` prevents a leading
+    // `-` or `+`, which is special in CURLOPT_RESOLVE.
     return "at-" + label + ".invalid"
   }
 
-  /// The CURLOPT_RESOLVE(3) entry that maps the invented name in `pinned` to `addresses`. The `+`
-  /// lets the entry expire from libcurl's DNS cache. Nil for fewer than two addresses, which need
-  /// no name.
+  /// The CURLOPT_RESOLVE(3) entry that maps the made-up host name in `pinned` to `addresses`. The
+  /// `+` lets the entry expire from libcurl's DNS cache. Nil for fewer than two addresses.
   var pinnedAddresses: String? {
     guard addresses.count > 1, let pinned else { return nil }
     return "+\(pinned):\(port):" + addresses.map(bracketed).joined(separator: ",")
   }
 
-  /// The URL with `serverName` in place of the host.
   var urlByServerName: String {
     guard let serverName else { return url }
     return "https://\(bracketed(serverName)):\(port)\(path)"
@@ -97,8 +93,8 @@ struct OutboundResponse: Sendable {
   /// The header fields, by lower-case name. If a field is repeated, the last value counts.
   var fields: [String: String] = [:]
   var body: [UInt8] = []
-  /// The node's certificates. Nil for Consul, and unless this request opened the connection and
-  /// verified the chain.
+  /// A Vault node's certificates. They are set only if this request opened the connection and
+  /// verified the chain, and never for Consul.
   var certificates: [NodeCertificate]?
 }
 
@@ -142,7 +138,7 @@ struct OutboundFailure: Error, Equatable, Sendable {
   /// The message from libcurl, the resolver or this program. It is printable, and has no query
   /// string.
   let reason: String
-  /// The cause of a `.tls` failure, if it is one of these.
+  /// The cause of a `.tls` failure; nil if no `TLSFault` fits.
   var tlsFault: TLSFault?
   /// Whether the permissions of a Unix socket, or of a directory above it, forbid the connection.
   var isSocketDenied = false
@@ -152,8 +148,8 @@ struct OutboundFailure: Error, Equatable, Sendable {
   var handshake = Handshake.missing
 }
 
-/// Whether `text` is visible ASCII and spaces (RFC 9110 §5.5), and so cannot end a field and start
-/// another.
+/// Whether `text` has only visible ASCII and spaces (RFC 9110 §5.5). Such a header value cannot
+/// inject another header.
 func isFieldValue(_ text: String) -> Bool {
   text.utf8.allSatisfy { $0 >= 0x20 && $0 <= 0x7e }
 }

@@ -21,7 +21,6 @@ package struct OutboundSecurity: Hashable, Sendable {
   /// Verifies the server by the system's CAs, and presents no certificate.
   package init() {}
 
-  /// The trusted CAs; nil means the system's CAs.
   package var authorities: ServerAuthorities? { credentials.authorities }
 
   /// The trusted CA that expires last. After that date, no server can be verified. A server's own
@@ -39,7 +38,6 @@ package struct OutboundSecurity: Hashable, Sendable {
     return credentials.presentedChain.map { .certificate(.outbound, path: certificateFile, $0) }
   }
 
-  /// The PEM file with our certificate.
   var certificateFile: String? { credentials.client?.certificate }
 
   var readsFiles: Bool { authorities != nil || certificateFile != nil }

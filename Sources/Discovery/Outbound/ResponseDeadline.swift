@@ -1,7 +1,7 @@
 import Sys
 
-/// Lets a request's timeout run across reloads. A reload cancels the request and sends it again, so
-/// with frequent reloads a server that hangs would otherwise never time out.
+/// Keeps a request's deadline across reloads. A reload cancels the request and sends it again. If
+/// that restarted the timeout, frequent reloads would keep a hung server from ever timing out.
 struct ResponseDeadline {
   /// A resent request's timeout is not cut below this, so that a working server can respond. This
   /// time is shorter than `DiscoveryThread.reloadInterval`, so the request ends before the next

@@ -7,11 +7,11 @@ package enum Storage: String, Decodable, Sendable {
   case consul, dynamodb, postgresql
 }
 
-/// Asks the target for its storage, at the address and with the TLS settings of a probe. It sends no
-/// token, and blocks.
+/// Asks the target which storage backend it uses, with the address and TLS settings of a probe. It
+/// sends no token, and blocks.
 ///
-/// Only `vault-redirector-diagnose` and the setup command's final diagnosis send this request, once
-/// each. The daemon never does.
+/// Only the diagnosis sends this request, once per run, including the run that ends the setup
+/// command. The daemon never does.
 package struct StorageQuery {
   private struct SealStatus: Decodable {
     let storage: Storage

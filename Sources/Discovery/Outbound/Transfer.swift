@@ -13,7 +13,6 @@ final class Transfer {
 
   let request: OutboundRequest
   let handle: UnsafeMutableRawPointer
-  /// Identifies this transfer by its handle.
   var id: UInt { UInt(bitPattern: unsafe handle) }
   // libcurl reads these lists as long as the handle exists, so `deinit` frees the handle first.
   private var fieldList: UnsafeMutablePointer<curl_slist>?
@@ -22,7 +21,8 @@ final class Transfer {
   /// `CURL_ERROR_SIZE` bytes, as CURLOPT_ERRORBUFFER requires.
   private let errorText: UnsafeMutablePointer<CChar>
 
-  /// The sockets that libcurl has opened since the loop last looked.
+  /// The sockets that libcurl has opened for this transfer. `TransferLoop` reads and clears the
+  /// list.
   var newSockets: [Int32] = []
   /// Whether this transfer opened a connection instead of reusing one.
   private var hasOpenedSocket = false
@@ -74,9 +74,9 @@ final class Transfer {
     set(CURLOPT_TIMEOUT_MS, max(1, request.timeout.wholeMilliseconds))
     set(CURLOPT_CONNECTTIMEOUT_MS, max(1, request.connectTimeout.wholeMilliseconds))
     set(CURLOPT_MAXFILESIZE, request.bodyBytesMax)
-    // Turn decompression off. Although we request no compression, libcurl would decode several
-    // nested layers. While those layers produce no output, neither a timeout nor `bodyBytesMax`
-    // stops it.
+    // Turn decompression off. A server could send a body that is compressed many times over,
+    // although we request no compression. While libcurl decodes such layers without output, neither
+    // a timeout nor `bodyBytesMax` stops it.
     set(CURLOPT_HTTP_CONTENT_DECODING, 0)
     set(CURLOPT_TCP_KEEPALIVE, 1)
     set(CURLOPT_TCP_KEEPIDLE, 15)
@@ -119,10 +119,10 @@ final class Transfer {
     let security = request.security
     set(CURLOPT_SSL_VERIFYPEER, security.verifies ? 1 : 0)
     set(CURLOPT_SSL_VERIFYHOST, security.verifies ? 2 : 0)
-    // A connection verified with Consul's CAs must not be reused for a node at the same address, or
-    // vice versa. libcurl compares only its own TLS options, and not the CAs and the certificate
-    // that `prepare` sets. So Consul and the nodes get different option values, which both allow up
-    // to TLS 1.3.
+    // Give Consul and the nodes different option values, which both allow up to TLS 1.3, so that
+    // they never share a connection. libcurl reuses a connection if its own TLS options match, and
+    // ignores the CAs and the certificate that `prepare` sets. So a connection that was verified
+    // with Consul's CAs could be reused for a node at the same address, or vice versa.
     let newest = request.service == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
     // Never resume a session. The server would send no certificate, so an expired or no longer
@@ -159,8 +159,8 @@ final class Transfer {
   }
 
   private func setCallbacks() {
-    // The callbacks run only within the loop's calls, on its thread, while the loop retains this
-    // object.
+    // The unretained pointer is safe: the callbacks run only inside `TransferLoop`'s calls or
+    // `perform`, which both keep this object alive.
     let context = unsafe Unmanaged.passUnretained(self)
     unsafe check(ccurl_set_pointer(handle, CURLOPT_ERRORBUFFER, errorText))
     unsafe check(ccurl_set_pointer(handle, CURLOPT_WRITEDATA, context.toOpaque()))
@@ -214,7 +214,8 @@ final class Transfer {
       return false
     }
     if line.hasPrefix("HTTP/") { response.fields.removeAll() }
-    // Skip a field whose name is not ASCII (RFC 9110 §5.1). Hashing such a name could take seconds.
+    // Skip a field whose name is not ASCII (RFC 9110 §5.1). Swift normalises Unicode to hash a
+    // dictionary key, which could take seconds for a crafted name.
     guard let colon = line.utf8.firstIndex(of: UInt8(ascii: ":")),
       line.utf8[..<colon].allSatisfy({ $0 < 0x80 })
     else { return true }

@@ -92,13 +92,14 @@ struct TransferError {
     return unsafe String(cString: curl_easy_strerror(code))
   }
 
-  /// Whether `message` describes the error in `code`. A transfer first closes dead connections,
-  /// such as one that `TransferLoop` has shut down. If that fails, libcurl keeps the message about
-  /// the old socket, and drops the message of any later error.
+  /// Whether `message` describes the error in `code`. libcurl keeps only a transfer's first
+  /// message, which can be about another connection. That happens because a transfer begins by
+  /// closing dead connections, such as one that `TransferLoop` has shut down, and that step can
+  /// fail.
   private var messageFitsCode: Bool {
     if message.hasPrefix("Send failure") {
-      // During a handshake, a reset is a real error: a peer can reset before the ClientHello is
-      // sent. An old socket that was shut down gives EPIPE instead.
+      // A failed send during the handshake belongs to this transfer only if it is a reset: a peer
+      // can reset before the ClientHello is sent. An old socket that was shut down gives EPIPE.
       let isReset = message.hasSuffix(SystemError.text(of: ECONNRESET))
       return code == CURLE_SEND_ERROR || (code == CURLE_SSL_CONNECT_ERROR && isReset)
     }
@@ -119,7 +120,8 @@ struct TransferError {
       : SystemError.text(of: systemError)
     var reason = "cannot connect to \(path): \(cause)"
     if isDenied {
-      // Do not suggest joining Consul's own group, which can usually read the agent's tokens.
+      // Do not suggest adding the service to Consul's own Unix group, which can usually read the
+      // Consul agent's tokens.
       reason +=
         "; the service needs a group just for the socket: see \"Consul's Unix socket\" in security.md"
     }
@@ -132,9 +134,9 @@ struct TransferError {
     // instead. But libcurl also returns that code for the alert that our certificate has expired.
     case .certificateRejected(let alert):
       code != CURLE_PEER_FAILED_VERIFICATION || alert == Self.certificateExpired
-    // A server that rejects our certificate closes with our request unread, and the resulting reset
-    // can arrive before its alert. A node that dies at this moment looks the same, but only once:
-    // it refuses the next connection.
+    // Count a closed connection as a rejection even without an alert. A rejecting server closes
+    // with our request unread, which causes a reset, and the reset can arrive before the alert. A
+    // node that dies at this moment is misreported, but only until it refuses the next connection.
     case .certificateSent: isClosed || code == CURLE_SEND_ERROR || code == CURLE_RECV_ERROR
     default: false
     }

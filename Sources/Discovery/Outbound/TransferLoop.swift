@@ -10,7 +10,6 @@ import Sys
 final class TransferLoop {
   typealias Finished = (query: Query, result: Result<OutboundResponse, OutboundFailure>)
 
-  /// The most idle connections that are kept.
   static let connectionsMax = Prober.nodesMax + 1
   /// How long the loop sleeps at most when curl_multi_poll(3) fails.
   private static let pauseAfterFailure = Duration.milliseconds(100)
@@ -53,8 +52,8 @@ final class TransferLoop {
   func start(_ request: OutboundRequest, for query: Query) {
     let transfer = Transfer(request)
     running[transfer.id] = (query, transfer)
-    // Stop watching this server's idle connections. The request may reuse one, and the response
-    // would look like the end of that connection.
+    // Stop watching this server's idle connections. The watch takes a readable socket for a closed
+    // one. If this request reuses the connection, its response would trigger the watch.
     idle = idle.filter { $0.value.server != request.server }
     let code = unsafe curl_multi_add_handle(multi, transfer.handle)
     precondition(code == CURLM_OK, "libcurl refuses a fresh handle")
@@ -92,8 +91,9 @@ final class TransferLoop {
   /// - Returns: the queries whose idle connection has become readable: it has ended, or is about
   ///   to.
   private func wait(_ timeout: Duration) -> [Query] {
-    // Drop the sockets that libcurl has closed. If a new socket has reused a descriptor, the worst
-    // result is one early probe: nothing is read here, and a watch ends at its first event.
+    // Stop watching the sockets that libcurl has closed. This test misses a descriptor that a new
+    // socket has reused. That is harmless: nothing is read here, and the first event ends the watch
+    // and at worst causes one early probe.
     idle = idle.filter { fcntl($0.value.socket, F_GETFD) >= 0 }
     let watched = Array(idle)
     var sockets = watched.map {
@@ -107,8 +107,7 @@ final class TransferLoop {
     }
     isFailing = code != CURLM_OK
     if isFailing {
-      // Memory or descriptors have run out. Without a pause the thread would retry at once, and
-      // spin.
+      // Memory or descriptors have run out. Sleep, or the thread would spin.
       let pause = min(timeout, Self.pauseAfterFailure)
       Glibc.poll(nil, 0, Int32(clamping: max(1, pause.wholeMilliseconds)))
       return []
@@ -142,8 +141,8 @@ final class TransferLoop {
         let opened = openedAt[socket] ?? .zero
         let isNeededNext = request.followedStatuses.contains(response.status)
         if let limit = request.connectionAgeMax, .now() - opened >= limit, !isNeededNext {
-          // Retire the connection: libcurl will find it dead, and reconnect. From 8.22 on, libcurl
-          // may first try one send on it.
+          // The connection is too old, so shut it down. libcurl will find it dead, and reconnect.
+          // From 8.22 on, libcurl may first try one send on it.
           shutdown(socket, Int32(SHUT_RDWR))
           idle = idle.filter { $0.value.socket != socket }
         } else if request.watchesConnection {

@@ -21,8 +21,8 @@ package struct Environment: Sendable {
   /// Whether the variable is set, even to nothing.
   package func has(_ name: String) -> Bool { variables[name] != nil }
 
-  /// A warning for each of these variables that has quotes or a comment left in it. Such a value
-  /// is still used as it is, because a password or a path may have them.
+  /// A warning for each of these variables whose value has quotes or a `#` comment in it. The value
+  /// is still used unchanged, because a password or a path may have such characters.
   func warnings(about names: [String]) -> [String] {
     names.compactMap { name in self[name].flatMap(leftoverSyntax).map { "\(name): \($0)" } }
   }

@@ -13,8 +13,8 @@ enum JSONError: Error {
 /// Decodes untrusted JSON. Code in this module must not call Foundation's decoder directly, because
 /// some bodies would crash that decoder or keep it busy for minutes.
 ///
-/// Non-ASCII characters in strings become `?`. A string of up to `nameBytesMax` bytes keeps the
-/// letters that `isPlainLetter` accepts.
+/// Non-ASCII characters in strings become `?`. The exception is ordinary letters (`isPlainLetter`)
+/// in a string of up to `nameBytesMax` bytes.
 func decodeJSON<Value: Decodable>(_ body: [UInt8]) throws(JSONError) -> Value {
   let body = try JSONLimits.check(body)
   do {
@@ -39,8 +39,8 @@ enum JSONLimits {
   /// digits. It also rejects null bytes, which indicate UTF-16, because a UTF-16 body could evade
   /// those two checks. JSON in UTF-8 has no null bytes (RFC 8259 §7).
   ///
-  /// - Returns: the body with non-ASCII characters replaced, as `decodeJSON` describes. Otherwise
-  ///   Swift could take minutes to compare strings with thousands of combining marks.
+  /// - Returns: the body with non-ASCII characters replaced, as `decodeJSON` describes. Swift can
+  ///   take minutes to compare strings with thousands of combining marks.
   fileprivate static func check(_ body: [UInt8]) throws(JSONError) -> [UInt8] {
     guard !body.contains(0) else { throw .invalid }
     var result: [UInt8] = []

@@ -16,8 +16,8 @@ final class DiscoveryLog {
   private var changes = LogLimiter(burst: burst, interval: .seconds(1))
   /// Lines of all kinds that were suppressed since the last written one.
   private var suppressed = 0
-  /// When the limiters will be full again. If a line is suppressed after this time, the warning
-  /// about rate limiting is logged again.
+  /// When the present flood of lines counts as over, because the limiters have refilled. The
+  /// warning about rate limiting is logged once per flood.
   private var floodEnd = MonotonicTime.zero
   /// The log line for the newest change of the target, if that line was suppressed.
   private var lastChange: (event: Event, message: Log.Message, metadata: Log.Metadata)?
@@ -51,7 +51,7 @@ final class DiscoveryLog {
     lastChange = isWritten ? nil : (event, message, metadata)
   }
 
-  /// Logs the first target as info, whatever the log level.
+  /// Logs the first target at the level info, even if the configured level would hide that.
   func firstTarget(_ event: Event, _ message: Log.Message, metadata: Log.Metadata) {
     var log = log
     log.logLevel = .info

@@ -4,7 +4,6 @@ package import Sys
 /// The result of one round of discovery, for `--print-target` and `--diagnose`: every node, which
 /// one is chosen, and why.
 package struct NodeTable: Equatable, Sendable {
-  /// One node.
   package struct Row: Equatable, Sendable {
     /// Consul's node name, or the probed URL.
     package let name: String
@@ -39,12 +38,12 @@ package struct NodeTable: Equatable, Sendable {
   package let route: Route?
   /// The target's `cluster_id`; nil without probes.
   package let cluster: String?
-  /// The clusters that have serving nodes.
+  /// The clusters that have an active or standby node.
   package let clusters: [String]
   /// The target's address in Consul.
   package let registeredAddress: SocketAddress?
-  /// The host names that resolve only to loopback addresses here, keyed by the probed node's name.
-  /// `localhost` is left out, and so is a node for which another local address is known.
+  /// The host name of each node that resolves only to loopback addresses here, keyed by the node's
+  /// name. It omits `localhost`, and a node for which another address of this host is known.
   package let loopbackHosts: [String: String]
 
   /// The problems to report, with their remedies. There can be some even if there is a target.

@@ -4,16 +4,15 @@ import Redirect
 ///
 /// This folder describes discovery's results, and never chooses the target. In the daemon,
 /// `Publisher` uses it for the status, the log and the metrics. The one-shot commands call
-/// `discoverNodes`, and get a `NodeTable`. The *registry* is Consul, and an *entry* is one instance
-/// that Consul lists.
+/// `discoverNodes`, and get a `NodeTable`. An *entry* is one instance that Consul lists.
 struct NodeView {
   let name: String
   /// `host:port`; nil if there is no usable address.
   let address: String?
   /// What Consul says about the node; nil if Consul does not list the node, or is not used.
   let entry: MemberList.Entry?
-  /// The node as selection sees it; nil if Consul's entry has no usable address, or shares its
-  /// target with a preferred entry.
+  /// The node as `Selection` sees it. Nil if Consul's entry has no usable address, or if another
+  /// entry has the same redirect URL and is used instead.
   let node: Node?
   let rejection: Rejection?
   /// Why clients may not be sent to this node's redirect URL, whichever node responds there; nil if
@@ -30,16 +29,17 @@ struct NodeView {
       certificates: node?.watchedCertificates ?? [])
   }
 
-  /// Why this node would get no clients even as the leader; nil if no such cause is known.
+  /// Why this node would get no clients even as the leader; nil if no such cause is known. The
+  /// result does not affect selection. It has two readers:
   ///
-  /// This is a forecast for the gauge `excluded_nodes` and the diagnosis, and does not affect
-  /// selection. The alerts do not count an excluded node as usable. The forecast ignores
-  /// maintenance, and a target that several instances share. The alerts already leave out a node in
-  /// maintenance, because its state is `critical`.
+  /// - The gauge `excluded_nodes`, whose nodes the alerts do not count as usable.
+  /// - The diagnosis, which warns of an excluded standby only if the cause is its address. A
+  ///   missing tag or check can be normal, as in a secondary cluster or a node's second
+  ///   registration. A node of another cluster gets a separate warning.
   ///
-  /// The diagnosis warns of an excluded standby only if the cause is its address. A missing tag or
-  /// check can be normal, as for a secondary cluster or a node's second registration. A node of
-  /// another cluster gets a separate warning.
+  /// Two things are not reported here: a redirect URL that several instances share, and
+  /// maintenance. The alerts already leave out a node in maintenance, because its state is
+  /// `critical`.
   private func exclusion(areProbesOn: Bool) -> NodeExclusion? {
     if let tag = entry?.missingTag { return .missingTag(tag) }
     if let targetRejection {
@@ -54,7 +54,7 @@ struct NodeView {
     // not mark it as active.
     guard !areProbesOn, let entry else { return nil }
     if let id = entry.missingCheck { return .missingCheck(id) }
-    // The role is `.unknown` only if tags mark the active node, and this instance has no role tag.
+    // `.unknown` means that selection is by tag, and this instance has no active or standby tag.
     if entry.role == .unknown, entry.lacksVaultsOwnCheck { return .missingRegistration }
     return nil
   }
@@ -69,7 +69,8 @@ struct NodeView {
         rejection: selection.rejection(of: node), targetRejection: node.claim.exclusion)
     }
     func view(ofUnusable entry: MemberList.Entry, _ rejection: Rejection) -> NodeView {
-      // Sharing a target is no fault by itself: the target may be a load balancer.
+      // Several entries may share a redirect URL, such as a load balancer's. Report a rejection
+      // only if that URL itself is excluded.
       let targetRejection: Rejection? =
         if let shared = entry.target { nodes[shared]?.claim.exclusion } else { rejection }
       return NodeView(

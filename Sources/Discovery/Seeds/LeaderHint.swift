@@ -69,7 +69,7 @@ struct LeaderHint: Equatable {
     return "https never leads to http: \(remedy)"
   }
 
-  /// The remedy for a leader's address that looks like a load balancer's.
+  /// The remedy if the leader's `api_addr` looks like a load balancer's address.
   static let fix =
     "api_addr must be each node's own address; first set Vault's OIDC issuer, which defaults to it"
 }

@@ -7,10 +7,12 @@ import Sys
 /// balancer's. An *alternation* is one such turn: the active node responds here, and then a standby
 /// responds here and names this URL as leader.
 struct PastLeader {
-  /// How long an alternation counts as evidence of a load balancer. An excluded URL is not probed
-  /// unless it is also a seed, so its alternations must expire for the exclusion to end.
+  /// How long an entry of `alternations` counts as evidence that this URL is a load balancer. Such
+  /// a URL is excluded, and is not probed unless it is also a seed. So the evidence must expire, or
+  /// the URL would stay excluded.
   static let evidenceTime = Duration.seconds(120)
-  /// This many alternations mark a load balancer. A real node that steps down can cause one or two.
+  /// The URL counts as a load balancer once a standby has responded right after the active node
+  /// this many times. A real node that steps down can cause that once or twice.
   private static let alternationsMin = 3
 
   let url: RedirectTarget
@@ -48,8 +50,8 @@ struct PastLeader {
   /// Records this URL's response to `/v1/sys/health`.
   mutating func record(_ report: HealthReport) {
     if report.state == .active { wasActive = true }
-    // A leader that has lost its storage responds with 500, and then names itself as leader until
-    // its lock expires. That must not count as an alternation.
+    // A leader that has lost its storage responds with 500. It then names itself as leader, as a
+    // standby, until its lock expires. That must not count as evidence of a load balancer.
     if case .internalError = report.state { wasActive = false }
     guard let id = report.clusterID else { return }
     if clusterID != nil, clusterID != id { hasStandby = false }

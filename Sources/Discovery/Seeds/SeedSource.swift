@@ -11,23 +11,28 @@ import Sys
 /// leader can become the target. Past leaders are asked for hints too, so discovery survives the
 /// replacement of every seed.
 ///
-/// A leader's URL is excluded while it looks like a load balancer's: its name has several
-/// addresses, or `PastLeader.isBalancer` is true, which SIGHUP resets. A load balancer that routes
-/// only to the active node goes unnoticed.
+/// The URL that a node names as leader gets no clients in these cases:
+/// - Its name has several addresses, like a load balancer's.
+/// - Both the active node and a standby respond there (`PastLeader.isBalancer`). SIGHUP resets
+///   this.
+/// - It is http, and the naming node is https.
+/// - It is http, and clients need https: `--https` is set, or the redirector serves TLS without
+///   `--allow-downgrade`. This case does not apply with `--target-template`.
 ///
-/// An http leader is rejected if an https node names it. Without `--target-template`, it is also
-/// rejected if `--https` is set, or if the redirector serves TLS without `--allow-downgrade`.
+/// Known limit: a load balancer that routes only to the active node goes unnoticed.
 struct SeedSource: MemberSource {
   static let leadersMax = 16
-  /// A past leader other than the target is forgotten once it has neither responded nor been named
-  /// for this long, provided that some node still names a leader. Responses from another cluster's
-  /// past leader do not restart this time for any past leader.
+  /// A former leader is forgotten once it has neither responded nor been named as leader for this
+  /// long. The target is never forgotten, and nothing is forgotten while no node names a leader.
+  ///
+  /// A present or former leader of another cluster does not count here: its responses keep neither
+  /// itself nor the node that it names.
   static let memory = Duration.seconds(600)
 
   private let settings: NodeURLs
   private let requiresHTTPS: Bool
   private var known: [PastLeader]
-  /// What each serving member last said about its leader.
+  /// What each active or standby member last said about its leader.
   private var hints: [(from: NodeEndpoint, hint: LeaderHint)] = []
   /// The endpoint of the current target.
   private var current: NodeEndpoint?
@@ -146,8 +151,8 @@ struct SeedSource: MemberSource {
 
     var list = MemberList(members: members)
     if let problem = named.compactMap({ balancerProblem(of: $0, dns) }).first {
-      // Only this warning includes the remedy, because a member's rejection reason is shown in many
-      // places.
+      // Add the remedy here, and not in `balancerProblem`. That text is also the member's rejection
+      // reason, which is shown in many places.
       list.warning = "\(problem): \(LeaderHint.fix)"
     } else {
       list.warning = hints.compactMap(\.problem).min()
@@ -159,7 +164,7 @@ struct SeedSource: MemberSource {
     return list
   }
 
-  /// The past leaders, and then the seeds that are not among them.
+  /// The URLs that have been named as leader, and then the remaining seeds.
   private func members(_ dns: DNSCache) -> [Member] {
     let names = leaderNames(dns)
     var members: [Member] = []

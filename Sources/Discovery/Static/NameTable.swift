@@ -5,8 +5,8 @@ import Sys
 /// for a node at each address, and any other name for one node.
 ///
 /// - This host's own name is one node even with several addresses; see `OwnAddresses`.
-/// - After a failed lookup, a name's known addresses are still probed, but discovery accepts no new
-///   cluster from them.
+/// - After a failed lookup, a name's known addresses are still probed. But clients are not moved to
+///   another cluster that appears there.
 /// - Link-local addresses are ignored if the name has others.
 /// - For an IP address, a template's `{node}` comes from reverse DNS, which must be trustworthy and
 ///   return exactly one name.
@@ -77,8 +77,9 @@ struct NameTable {
     !dns[url.host].current.isEmpty && !isTakenOver(url)
   }
 
-  /// Updates the target's member if its host name has come to stand for several nodes. Clients must
-  /// then be sent to the node's IP address. Otherwise returns `old`.
+  /// If the target's host name now stands for several nodes, returns the member with the node's IP
+  /// address in its redirect URL. The name could lead clients to the wrong node. In other cases it
+  /// returns `old`.
   func renewed(_ old: Member) -> Member {
     guard let endpoint = old.knownEndpoint, let ip = endpoint.addresses.first,
       let address = SocketAddress(numeric: ip, port: 0),
@@ -92,8 +93,8 @@ struct NameTable {
   }
 
   /// Whether the URL's name no longer resolves, and its last addresses now belong to other listed
-  /// names, as when a pod is gone. The name then counts as unresolved. Otherwise clients would be
-  /// sent to a name that no longer exists.
+  /// names, as when a pod is gone. The name then counts as unresolved. Probes of those addresses
+  /// could still succeed, and would send clients to a name that no longer exists.
   private func isTakenOver(_ url: RedirectTarget) -> Bool {
     guard dns[url.host].failure != nil else { return false }
     let namesOnPort = urls.filter { $0.port == url.port }.map { dns[$0.host] }
@@ -128,9 +129,9 @@ struct NameTable {
     return Member(ActiveNode(target: filled, name: target.origin), endpoint)
   }
 
-  /// Returns `member` unchanged, unless one of `others` has the same target. Two nodes cannot share
-  /// one redirect URL, so `member` is then excluded, and listed under its own address. Nil if that
-  /// address is unknown or is taken too.
+  /// Keeps two members from sharing one redirect URL. If one of `others` has the URL of `member`,
+  /// the result is excluded, and has the node's own address as its URL. Nil if that address is
+  /// unknown or taken too. Without a conflict, `member` is returned unchanged.
   static func distinct(_ member: Member, from others: [Member]) -> Member? {
     guard let first = others.first(where: { $0.target == member.target }) else { return member }
     guard let target = member.knownEndpoint?.peer else { return nil }

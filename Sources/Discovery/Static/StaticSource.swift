@@ -5,7 +5,7 @@ import Sys
 /// URLs that the operator has listed.
 ///
 /// This folder parses those URLs (`VaultAddress`), and turns them into members (`NameTable`).
-/// `SeedSource` uses both types too. A *shared name* has a separate node at each of its addresses.
+/// `SeedSource` uses both types too.
 struct StaticSource: MemberSource {
   let settings: NodeURLs
 
@@ -22,10 +22,12 @@ struct StaticSource: MemberSource {
     return member
   }
 
-  /// Restores the host name under which the saved target was probed. If the target's IP address is
-  /// not among the URLs, the target was found through a name with several nodes. Without that name,
-  /// the target would look like another host once the name resolves. The state file lacks the name,
-  /// so this works only if exactly one configured name has the node's scheme and port.
+  /// Adds the host name to a target from the state file, which stores only the IP address if the
+  /// node was found through a name with several nodes. Without the name, the target would look like
+  /// a different node once the name resolves.
+  ///
+  /// The name is inferred: the IP address must not be in `--vault-addr` itself, and exactly one
+  /// name there must have the node's scheme and port.
   func restored(_ saved: Member) -> Member {
     let urls = settings.addresses.map(\.target)
     guard let own = URLParts(saved.node.name).origin, own.isNumeric, !urls.contains(own) else {
