@@ -64,8 +64,8 @@ enum WipedMemory {
   /// OpenSSL. A later call has no effect (CRYPTO_set_mem_functions(3)): OpenSSL works, but nothing
   /// is wiped.
   static func install() {
-    // Each function behaves as malloc(3) specifies. With nil, OpenSSL keeps its own allocation
-    // function, which calls malloc. OpenSSL expects null for a size of 0.
+    // The arguments replace malloc, realloc and free, and behave as malloc(3) specifies. Nil keeps
+    // OpenSSL's own wrapper of malloc. OpenSSL expects null for a size of 0.
     _ = unsafe CRYPTO_set_mem_functions(
       nil,
       { pointer, size, _, _ in unsafe WipedMemory.resize(pointer, to: size) },
@@ -86,7 +86,7 @@ enum WipedMemory {
     unsafe wipeAndFree(pointer)
   }
 
-  /// Not inlined, so that the 700 calls of `release` in a handshake need no stack frame.
+  /// Not inlined, so that `release` needs no stack frame. A handshake calls `release` 700 times.
   @inline(never)
   private static func wipeAndFree(_ pointer: UnsafeMutableRawPointer) {
     // The owner may write to all bytes that malloc returned until it frees them.
@@ -103,7 +103,7 @@ enum WipedMemory {
       return nil
     }
     if activeScopes.load(ordering: .relaxed) == 0 { return unsafe realloc(pointer, size) }
-    // realloc(3) could move the memory and leave the old bytes behind.
+    // Avoid realloc(3), which could move the memory and leave the old bytes unwiped.
     guard let new = unsafe malloc(size) else { return nil }
     unsafe new.copyMemory(from: pointer, byteCount: min(size, malloc_usable_size(pointer)))
     unsafe release(pointer)
@@ -111,8 +111,7 @@ enum WipedMemory {
   }
 }
 
-/// One entry of OpenSSL's error queue, which each thread has: a library number and a reason, packed
-/// into one number.
+/// One entry of OpenSSL's per-thread error queue. `code` packs a library number and a reason.
 struct OpenSSLError: Equatable {
   let code: UInt
 
@@ -130,7 +129,6 @@ struct OpenSSLError: Equatable {
   /// True if OpenSSL is out of memory or has a bug; neither a peer nor a file can cause this.
   var isFatal: Bool { Int(reason) & (ERR_RFLAG_FATAL) != 0 }
 
-  /// OpenSSL's description of the error, or its number if there is none.
   var text: String {
     // OpenSSL returns a constant, null-terminated string, or nil.
     guard let reason = unsafe ERR_reason_error_string(code) else {

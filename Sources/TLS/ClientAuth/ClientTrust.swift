@@ -80,11 +80,11 @@ final class ClientTrust: Sendable {
       case X509_V_ERR_CERT_HAS_EXPIRED, X509_V_ERR_CRL_HAS_EXPIRED: return nil
       // `trialError` verifies an unsigned certificate, so this error is expected.
       case X509_V_ERR_CERT_SIGNATURE_FAILURE: return nil
-      // A CRL can be limited to one distribution point. Real certificates may name that point, but
-      // the trial certificate names none.
+      // A CRL can be limited to one distribution point. Real client certificates may name that
+      // point, but the dummy certificate of `trialError` names none.
       case X509_V_ERR_DIFFERENT_CRL_SCOPE: return nil
-      // Do not warn about a missing CRL if this CA has issued another client CA. It might issue
-      // only CAs, and then needs no CRL.
+      // A CA that signs only other CAs needs no CRL. So do not warn if this CA has issued another
+      // client CA.
       case X509_V_ERR_UNABLE_TO_GET_CRL where issuers.contains(authority.subject): return nil
       default:
         return .clientsRejected(
@@ -94,9 +94,9 @@ final class ClientTrust: Sendable {
     }
   }
 
-  /// Verifies a trial certificate: an unsigned client certificate that names `authority` as its
-  /// issuer. `unusableAuthorities` decides whether real clients would get the resulting error too.
-  /// Nil if there is no error, or no trial certificate can be made.
+  /// Tests `authority` by verifying an unsigned dummy client certificate that names it as the
+  /// issuer. Returns the error, which real clients might not get: see `unusableAuthorities`. Nil if
+  /// there is no error, or no dummy can be made.
   private func trialError(of authority: Certificate, at now: Int64) -> VerificationError? {
     // The pointer is only compared with null.
     if unsafe authority.publicKey == nil {

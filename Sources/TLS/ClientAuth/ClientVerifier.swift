@@ -18,9 +18,9 @@ final class ClientVerifier {
   /// The certificates that the client sent but its chain did not need. They are kept because, after
   /// a CA rotation, a cross-certificate among them may be the only path to a trusted CA.
   ///
-  /// They are stored as DER, because parsed certificates take up to sixty times the memory. Even an
-  /// attacker without a key can make the server store them, by sending them along with somebody
-  /// else's valid certificate.
+  /// They are stored as DER, because parsed certificates take up to sixty times the memory. That
+  /// matters, because an attacker needs no key to fill this list: sending somebody else's valid
+  /// certificate as the leaf is enough.
   private var spareCertificates: [[UInt8]] = []
 
   /// Registers with `ssl`, which must be freed before this object. Nil if out of memory.
@@ -137,7 +137,7 @@ extension ClientVerifier {
     guard let bytes = unsafe bytes, count == Int64.bitWidth / 8 else { return false }
     let proved = Int64(bigEndian: unsafe bytes.loadUnaligned(as: Int64.self))
     let now = WallClock.now()
-    // The clock of the server that issued the ticket may be an hour ahead.
+    // Allow an hour of clock skew, because another server may have issued the ticket.
     return (now - Int64(TicketKeyRing.ticketSeconds)...now + 3600).contains(proved)
   }
 

@@ -12,11 +12,11 @@ import COpenSSL
 /// - It stops at the first trusted CA, and so misses a revoked CA higher up.
 struct RevocationPolicy: Sendable {
   let crls: [RevocationList]
-  /// The client CAs that descend from a revoked CA. A CA can have a second certificate that is not
-  /// revoked, so a client of a tainted CA is not rejected outright. The client needs a whole
-  /// unrevoked path to a root (RFC 5280 §6.1).
+  /// The client CAs that descend from a revoked CA. Their clients are not rejected outright,
+  /// because a CA can have a second certificate that is not revoked. Such a client needs a path to
+  /// a root on which nothing is revoked (RFC 5280 §6.1).
   private let tainted: [Certificate]
-  /// The unrevoked roots and their unrevoked descendants; nil if no CA is tainted.
+  /// The unrevoked roots and their unrevoked descendants; nil if `tainted` is empty.
   private let unrevoked: CertificateStore?
 
   init(_ crls: [RevocationList], authorities: [Certificate]) throws(TLSError) {
@@ -31,9 +31,9 @@ struct RevocationPolicy: Sendable {
     // Store only CAs that lead to a root. OpenSSL picks the first issuer that fits and does not
     // backtrack, so a CA without such a path could get a good client rejected.
     let roots = others.filter { $0.hasSigned($0) }
-    // The flag makes OpenSSL check a root's own signature. When a CA's old key certifies its new
-    // key, that certificate has equal subject and issuer. If it lacks key identifiers, OpenSSL
-    // would otherwise mistake it for a root.
+    // The flag makes OpenSSL check a root's own signature. Without it, OpenSSL can mistake a
+    // certificate for a root if it has equal subject and issuer, and no key identifiers. A CA
+    // issues such a certificate when its old key signs its new key.
     unrevoked = try CertificateStore(
       trusting: roots + Self.descendants(of: roots, among: others),
       flags: X509_V_FLAG_CHECK_SS_SIGNATURE)

@@ -12,8 +12,8 @@ package enum Expiring: Hashable, Sendable {
   }
 
   case certificate(Role, path: String, CertificateFacts)
-  /// The last to expire of the CAs that verify Consul or the nodes. `option` is the flag or
-  /// variable that names these CAs. `path` is nil if the option's value is PEM text.
+  /// Among the CAs that verify Consul or the nodes, the CA that expires last. `option` is the flag
+  /// or variable that names these CAs. `path` is nil if the option's value is PEM text.
   case serverAuthority(option: String, path: String?, CertificateFacts)
   /// `issuer` is in RFC 2253 form.
   case revocationList(path: String, issuer: String, lastUpdate: Int64, nextUpdate: Int64)
@@ -45,8 +45,8 @@ package enum Expiring: Hashable, Sendable {
 
   package var lifetimeSeconds: Int64 { max(0, end - start) }
 
-  /// `ExpiryStage.lastSixth` begins at most this many days before the expiry. A leaf gets fewer
-  /// days, because it is renewed in minutes, whereas replacing a CA takes weeks.
+  /// The last warning stage, `lastSixth`, begins at most this many days before the expiry. A leaf
+  /// gets fewer days, because it is renewed in minutes, whereas replacing a CA takes weeks.
   private var criticalDaysMax: Int64 {
     if case .certificate(.leaf, _, _) = self { 7 } else { 60 }
   }

@@ -99,8 +99,8 @@ package struct ClientVerification: Equatable, Sendable {
   private static let namesBytesMax = 65_000
 
   package var mode: Mode
-  /// A file with the CA certificates. Each one is trusted by itself, even if it is not
-  /// a root, and its name is sent to clients as a hint.
+  /// The file of client CAs. Each CA is a trust anchor, even if it is not a root. The CAs' names
+  /// are sent to clients as a hint.
   package var authoritiesPath: String
   /// A file with a CRL from each CA that signs client certificates; nil for no revocation check.
   package var revocationListsPath: String?

@@ -112,8 +112,8 @@ extension TLSContext {
     credentials.flatMap { $0.verdict(at: now).rejections }
   }
 
-  /// Returns a `Replacement` for each of this context's pairs, with the chain at `path` as the
-  /// current chain. If that file is missing or unusable, the current chain is nil.
+  /// Prepares a comparison of each of this context's pairs with the current chain, which is read
+  /// from `path`. If that file is missing or unusable, each result's `current` is nil.
   ///
   /// - Throws: if the file exists but cannot be read.
   package func replacements(of path: String, isClientCertificate: Bool) throws(TLSError)
@@ -207,8 +207,8 @@ extension TLSContext {
 ///   session cache.
 /// - A missing close_notify counts as the end of the stream, because HTTP itself shows where a
 ///   request ends.
-/// - An idle session holds no record buffers, and decrypted data is wiped from these buffers.
-///   OpenSSL reads ahead, so that one `recv` fetches a whole record.
+/// - Decrypted data is wiped from the record buffers, and an idle session frees them.
+/// - OpenSSL reads ahead, so that one `recv` fetches a whole record.
 /// - A certificate chain is sent as configured, and not built again for each handshake.
 /// - `SSL_read` keeps reading past records without application data, within the limits of
 ///   `SocketBIO`.
@@ -231,10 +231,9 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
 /// Sets OpenSSL's *session ID context*. A ticket resumes a session only if this value is the same
 /// as when the ticket was issued. The value is a hash of:
 ///
-/// - The client CAs and the policy. Otherwise a change of these would not apply to resumed
-///   sessions.
-/// - The server's names. A resuming client sees no certificate, so it would mistake any server with
-///   the same ticket keys for the server that it has verified (RFC 8446 §4.6.1).
+/// - The client CAs and the policy, so that a client cannot avoid new settings by resuming.
+/// - The server's names. A resuming client sees no certificate. Without the names, it could resume
+///   at another service that has the same ticket keys, and not notice (RFC 8446 §4.6.1).
 private func setSessionIDContext(
   _ context: OpaquePointer, _ credentials: [TLSCredentials], _ policy: TLSPolicy,
   _ clients: ClientTrust?

@@ -123,13 +123,12 @@ final class TLSCredentials: Sendable {
     throw try unsafe weakness(error, in: context)
   }
 
-  /// Returns an error that names the certificate which the context's security level rejects.
-  /// OpenSSL's own error does not name it. OpenSSL checks the leaf first, and then the chain in
-  /// order.
+  /// Finds the certificate that the context's security level rejects, because OpenSSL's own error
+  /// does not name it. Like OpenSSL, this tries the leaf first, and then the chain in order.
   ///
-  /// OpenSSL 3.0.20 applies the level to signatures too, so a SHA-1 signature on any certificate
-  /// but a root stops the daemon from starting. OpenSSL 3.5.9 does not, and leaves signatures to
-  /// `CertificateVerdict`.
+  /// OpenSSL 3.0.20 applies the level to signatures too. There, a SHA-1 signature on any
+  /// certificate but a root stops the daemon from starting. With OpenSSL 3.5.9, only
+  /// `CertificateVerdict` finds a weak signature.
   private func weakness(_ error: OpenSSLError, in context: OpaquePointer) throws(TLSError)
     -> TLSError
   {

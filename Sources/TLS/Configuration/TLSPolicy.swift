@@ -54,7 +54,7 @@ package struct TLSPolicy: Equatable, Sendable {
   /// `tls_cipher_suites` uses IANA names, which OpenSSL accepts only from 3.2 on.
   private static func openSSLItem(_ item: Substring) -> String {
     let name = item.drop(while: "!-+".contains)
-    // Go, and so Vault, also names the ChaCha20 suites without their hash.
+    // Vault also accepts Go's names for the ChaCha20 suites, which lack the suffix `_SHA256`.
     let ianaName = name.hasSuffix("_POLY1305") ? name + "_SHA256" : name
     // OpenSSL returns a constant, null-terminated string.
     let found = unsafe String(cString: OPENSSL_cipher_name(String(ianaName)))

@@ -17,8 +17,8 @@ package enum TLSWarning: Hashable, Sendable {
   case missingIssuer(path: String, subject: String, issuer: String)
   case chainTooLarge(path: String, bytes: Int)
   case lostCrossCertificate(path: String, root: String)
-  /// The issuer of the intermediate `subject` is not in the file, and `next` is in the issuer's
-  /// position. Either the chain has a gap, or the issuer is the clients' root and `next` is not
+  /// The file lacks the issuer of the intermediate `subject`, and continues with `next` instead.
+  /// Either an intermediate is missing, or the issuer is a root that clients have and `next` is not
   /// needed.
   case gapOrSpare(path: String, subject: String, issuer: String, next: String)
   case expired(path: String, subject: String, notAfter: Int64)
@@ -54,7 +54,8 @@ package enum TLSWarning: Hashable, Sendable {
   case weakCiphers(names: [String])
   case revocationListExpired(path: String, issuer: String, nextUpdate: Int64)
   case revocationListsRemoved(path: String, issuer: String)
-  /// After a reload, no CA in the file has the key of `authority`, though a CA may have its name.
+  /// A reload has removed the client CA `authority`. A CA with the same name but another key does
+  /// not replace it.
   case clientAuthorityRemoved(path: String, authority: String)
   /// The clients of `issuer` are rejected: no client CA has signed its CRL, and the CRL is too
   /// large to verify in each handshake.

@@ -44,10 +44,12 @@ enum CertificateMessage {
       }
     }
 
-  /// Decides whether the peer's certificates may be verified. Every certificate verify callback
-  /// calls this first, with its `X509_STORE_CTX`, and gets the session. If `check` rejected the
-  /// message, or a certificate would be too costly to verify, this sets the context's error and
-  /// returns nil.
+  /// The first step of every certificate verify callback. `context` is the callback's
+  /// `X509_STORE_CTX`.
+  ///
+  /// - Returns: the session, if the peer's certificates may be verified. Nil if `check` rejected
+  ///   the message, or a certificate would be too costly to verify. The context's error is then
+  ///   set.
   static func admit(_ context: OpaquePointer?) -> OpaquePointer? {
     // The context is valid during the callback, and so are its session and its certificates.
     let index = SSL_get_ex_data_X509_STORE_CTX_idx()
@@ -105,10 +107,12 @@ enum CertificateMessage {
       unsafe SSL_set_verify_result(ssl, Int(X509_V_ERR_APPLICATION_VERIFICATION))
       unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)
     }
-    // Step 2 only saves the cost of parsing: it overwrites a length field, so that OpenSSL finds
-    // the message malformed. No API can fail a handshake between reading and parsing. The pointer
-    // is const, but the memory is the session's heap buffer, with more than 7 bytes.
-    // `CertificateMessageTests` checks that OpenSSL parses this same buffer.
+    // Step 2 corrupts a length field, so that OpenSSL gives up before the costly parsing. No API
+    // can fail a handshake that early. `CertificateMessageTests` checks that OpenSSL parses this
+    // same buffer.
+    //
+    // The write is safe although the pointer is const: the memory is the session's heap buffer, and
+    // has more than 7 bytes.
     let bytes = unsafe UnsafeMutableRawBufferPointer(mutating: message)
     for index in 4..<7 { unsafe bytes[index] = 0xff }
   }

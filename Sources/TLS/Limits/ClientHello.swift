@@ -21,9 +21,9 @@ extension TLSContext {
 
   /// The maximum number of cipher suites. OpenSSL itself knows fewer than 200.
   private static let suitesMax = 512
-  /// Key exchange groups, 2 bytes each.
+  /// The maximum number of key exchange groups. Each takes 2 bytes.
   private static let groupsMax = 64
-  /// Signature algorithms, 2 bytes each.
+  /// The maximum number of signature algorithms. Each takes 2 bytes.
   private static let signatureAlgorithmsMax = 128
   private static let keySharesMax = 8
   private static let alpnBytesMax = 1024
@@ -32,7 +32,7 @@ extension TLSContext {
   private static let authoritiesMax = 256
   private static let authorityBytesMax = 16 << 10
   /// The maximum size of the extension that names OCSP responders (RFC 6066 §8). Real clients name
-  /// no responder, which takes 5 bytes.
+  /// none, so their extension has 5 bytes.
   private static let responderBytesMax = 64
   /// The maximum number of tickets that a client may offer. OpenSSL tries to decrypt each ticket.
   private static let offeredSessionsMax = 8

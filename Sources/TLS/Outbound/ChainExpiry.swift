@@ -1,21 +1,22 @@
 import COpenSSL
 
-/// The leaf of a server's verified chain, and the CA whose expiry would first break that chain.
-/// Both are kept, because a leaf that is renewed every day would otherwise hide its CA's expiry.
+/// The leaf of a server's verified chain, and the CA whose expiry would first break that chain. The
+/// CA is reported separately. If only the earliest expiry were reported, a leaf that is renewed
+/// every day would hide that its CA expires soon.
 ///
 /// A probed node's chain is verified on each new connection, so about once a minute.
 package struct ChainExpiry: Equatable, Sendable {
-  /// The most verifications that `init` spends on looking for later chains. Each one delays the
-  /// handshake.
+  /// How many times `init` may verify the server again, to see whether the chain survives a CA's
+  /// expiry. Each verification delays the handshake.
   private static let successorsMax = 4
 
   package let leaf: CertificateFacts
   /// The first CA whose expiry leaves no valid chain; nil if the leaf is its own trust anchor.
   package let authority: CertificateFacts?
 
-  /// Skips each CA that has a *successor*: the server still verifies just after that CA's expiry.
-  /// OpenSSL decides this, so reissued CAs, retired roots and cross-certificates need no rules
-  /// here.
+  /// Finds the chain's first CA to expire, and verifies the server again as of one second after
+  /// that expiry. If that succeeds, the CA is not needed, and the search continues in the new
+  /// chain. So reissued CAs, retired roots and cross-certificates need no rules here.
   ///
   /// - Parameter verification: a valid `X509_STORE_CTX` that has succeeded. Neither it nor
   ///   OpenSSL's error queue is changed.

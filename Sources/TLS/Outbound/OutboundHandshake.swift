@@ -13,7 +13,8 @@ package final class OutboundHandshake {
     case notTLS
     /// The server responded with this fatal alert (RFC 8446 §6).
     case helloRejected(alert: UInt8)
-    /// The server speaks TLS, and no client certificate is pending or rejected.
+    /// The server speaks TLS. If we have replied to a certificate request, the server has accepted
+    /// the reply.
     case proceeding
     /// The server requested a client certificate, and has sent nothing since we replied with ours,
     /// or with none. The request does not prove that one is required: by default, Vault asks for a
@@ -33,8 +34,8 @@ package final class OutboundHandshake {
   package private(set) var chainError: Int?
   private let recordsExpiry: Bool
 
-  /// The ex_data slot in which an `SSL_CTX` retains its `OutboundHandshake`, because a pooled
-  /// connection outlives the transfer that opened it.
+  /// The ex_data index at which an `SSL_CTX` retains its `OutboundHandshake`. The context needs its
+  /// own reference, because a pooled connection outlives the libcurl transfer that opened it.
   private static let index = unsafe CRYPTO_get_ex_new_index(
     CRYPTO_EX_INDEX_SSL_CTX, 0, nil, nil, nil
   ) { _, pointer, _, _, _, _ in
@@ -109,7 +110,8 @@ package final class OutboundHandshake {
       }
     case (.helloSent, SSL3_RT_ALERT, SSL3_AL_FATAL): stage = .helloRejected(alert: last)
     case (.certificateSent, SSL3_RT_ALERT, SSL3_AL_FATAL): stage = .certificateRejected(alert: last)
-    // Finished, a session ticket, close_notify or data: the server has accepted our reply.
+    // The server has accepted our last message if it sends a handshake message (such as Finished or
+    // a session ticket), close_notify or data.
     case (.helloSent, SSL3_RT_HANDSHAKE, _), (.certificateSent, SSL3_RT_HANDSHAKE, _),
       (.certificateSent, SSL3_RT_ALERT, _),
       (.certificateSent, SSL3_RT_INNER_CONTENT_TYPE, SSL3_RT_APPLICATION_DATA):

@@ -9,14 +9,15 @@ private let serverMessagesMax = 256
 private let messageCountIndex = CRYPTO_get_ex_new_index(
   CRYPTO_EX_INDEX_SSL, 0, nil, nil, nil, nil)
 
-/// Limits what a server may send on each connection of `context` beside application data. `context`
-/// must be an `SSL_CTX` for clients. One message or record above the limit ends the connection.
+/// Ends a connection of `context`, an `SSL_CTX` for clients, if the server sends more than
+/// `serverMessagesMax` messages or records that are not application data.
 ///
-/// OpenSSL reads such messages in loops of its own, which go on as long as bytes arrive: a
-/// HelloRequest or the parts of one message during the handshake, a key update or a session ticket
-/// after it. Without the limit, any server could keep the calling thread for ever, because no
-/// timeout is checked in these loops. Certificates that would take OpenSSL seconds to parse or to
-/// verify are rejected (`CertificateMessage`).
+/// Without this limit, a server could block the calling thread for ever: OpenSSL reads such
+/// messages in a loop as long as bytes arrive, and checks no timeout. Examples are HelloRequests,
+/// fragments of one handshake message, key updates and session tickets.
+///
+/// This also rejects certificates that would take OpenSSL seconds to parse or to verify
+/// (`CertificateMessage`).
 package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   unsafe copenssl_reject_compressed_certificates(OpaquePointer(context))
   unsafe copenssl_set_peer_certificate_bytes(
@@ -42,7 +43,7 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
     switch type {
     case SSL3_RT_HANDSHAKE:
       unsafe CertificateMessage.check(isWritten, version, type, bytes, byteCount, ssl, nil)
-    // A record's header and an encrypted record's inner type both begin with the content type.
+    // In both cases, the first byte is the record's content type. Data records are not counted.
     case SSL3_RT_HEADER, SSL3_RT_INNER_CONTENT_TYPE:
       // OpenSSL passes the header or the type, so there is at least one byte.
       if unsafe bytes.load(as: UInt8.self) == UInt8(SSL3_RT_APPLICATION_DATA) { return }
@@ -61,11 +62,12 @@ package func limitServerMessages(of context: UnsafeMutableRawPointer) {
   }
 }
 
-/// Ends each handshake of `context`, a valid `SSL_CTX` for clients, at a chain that is not trusted.
+/// Makes a handshake fail as soon as the server's chain turns out to be untrusted. `context` is a
+/// valid `SSL_CTX` for clients.
 ///
-/// From 8.17 on, libcurl would finish the handshake, and judge the chain afterwards. An untrusted
-/// server would then get our client certificate. If it rejected that certificate, its alert would
-/// hide the untrusted chain.
+/// From 8.17 on, libcurl would finish the handshake first, and so send our client certificate to an
+/// untrusted server. If the server rejected our certificate, libcurl would report that alert
+/// instead of the untrusted chain.
 package func requireTrustedChain(in context: UnsafeMutableRawPointer) {
   unsafe SSL_CTX_set_verify(OpaquePointer(context), SSL_VERIFY_PEER, nil)
 }

@@ -4,13 +4,12 @@ import Sys
 package enum ServerAuthorities: Hashable, Sendable {
   case file(String)
   /// All files in and below a directory, whatever their names, as the Vault CLI reads
-  /// `VAULT_CAPATH`; or one file.
+  /// `VAULT_CAPATH`. The path may also name a single file.
   case tree(String)
   case pem(String)
   /// A file that is about to be installed.
   case pending(NamedBytes)
 
-  /// The result of one reading of the files.
   struct Contents {
     var certificates: [Certificate] = []
     /// For a directory: the error of each file that was skipped because it has no usable CA.

@@ -1,6 +1,8 @@
-/// The contents of all files of a configuration, each as it was last read successfully. A file that
-/// cannot be used does not stop the others from being replaced. So whatever can be wrong with one
-/// file alone must be checked while that file is read.
+/// The last good content of each file of a configuration.
+///
+/// If a file is unusable, `init` keeps its old content, and still replaces the other files. So
+/// every check that concerns a single file must run in `init`: a later failure would block good
+/// files too.
 struct CredentialFiles {
   private let configuration: TLSConfiguration
   /// One entry for each pair of the configuration, in its order.
@@ -35,7 +37,8 @@ struct CredentialFiles {
           let new = try TLSCredentials(
             certificatePath: pair.certificate, keyPath: pair.key, replacing: kept,
             roots: KnownRoots(authorities: configuration.knownRoots))
-          // The first load skips this check, because creating the context then rejects such a pair.
+          // If the TLS policy rejects the new pair, throw, so that the old pair is kept. The first
+          // load has no old pair, and leaves this check to `TLSContext.init`.
           if kept != nil { try TLSContext.check(new, under: configuration.policy) }
           return new
         })

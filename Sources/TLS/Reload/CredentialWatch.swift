@@ -12,15 +12,14 @@ package import Sys
 ///                                  └──differ again──┘
 ///
 /// Files that were read but cannot be used are not tried again until they change. A file that could
-/// not be read is tried again at each poll, because the cause may be somewhere else: a lack of
-/// descriptors ends without a change of the file.
+/// not be read is tried again at each poll, because the cause can go away while the file stays
+/// the same, as with a lack of file descriptors.
 ///
 /// This type has no timer. Its owner calls `poll` when the kernel reports a change, again shortly
 /// after each `.changing`, and from time to time in any case.
 package struct CredentialWatch {
   package enum PollResult: Equatable, Sendable {
-    /// The files have not changed since the last attempt to load them, and what could not be read
-    /// then still cannot.
+    /// No file has changed or become readable since the last attempt to load the files.
     case unchanged
     /// The files have changed since the last poll and may still be changing: poll again shortly.
     case changing
@@ -37,7 +36,6 @@ package struct CredentialWatch {
   /// The state of the files at the last attempt to load them, successful or not; nil for a file
   /// that was left out because it was being written. Such a file is loaded when it stops changing.
   private var attempted: [FileState?]
-  /// The paths of the files that could not be read at the last attempt.
   private var unreadable: [String] = []
   /// The Unix time at which to retry a rejected certificate: when it becomes valid, or when the
   /// served certificate nears or reaches its expiry. Nil if no retry is planned.
@@ -46,8 +44,8 @@ package struct CredentialWatch {
   private var pending: [FileState]?
   /// How many polls in a row have found the files changed since the previous poll.
   private var unsettledPolls = 0
-  /// After this many unsettled polls, the files that have stopped changing are loaded. A file that
-  /// is written all the time must not hold the others back.
+  /// If some files are still changing after this many polls, the other files are loaded anyway. A
+  /// file that is written all the time must not block a reload.
   private static let unsettledPollsMax = 25
 
   /// Loads all files of `configuration` for the first time.
@@ -113,8 +111,8 @@ package struct CredentialWatch {
     pending = nil
     unsettledPolls = 0
     retryTime = nil
-    // Frees old CRLs first. However fast reloads follow each other, at most two generations of
-    // CRLs are then in memory beside the one that is being read.
+    // Free the replaced CRLs first. Then even rapid reloads keep at most two versions of the CRLs
+    // in memory, besides the version that is being read.
     releaseRetired()
     var result = TLSReloadResult()
     do throws(TLSError) {
@@ -132,8 +130,8 @@ package struct CredentialWatch {
     return result
   }
 
-  /// Publishes the new client trust before the new context, so that a revoked client cannot begin a
-  /// new session in between.
+  /// Publishes the new client CAs and CRLs before the new context, so that a revoked client cannot
+  /// begin a new session in between.
   private mutating func replace(
     with next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) throws(TLSError) {
@@ -167,7 +165,8 @@ package struct CredentialWatch {
       case .skip, .reject: result.errors.append(.worseThanServed(decision.objections[0]))
       }
       next.credentials[index] = old
-      // Retry at the next of these times, because the decision can change at each.
+      // Plan a retry, because the decision can change: when a new certificate becomes valid, and
+      // when the served certificate nears or reaches its expiry.
       var times = new.chain.facts.map(\.notBefore)
       times += [old.facts.lastSixthStart, old.facts.notAfter + 1]
       if let retryTime { times.append(retryTime) }
@@ -175,8 +174,8 @@ package struct CredentialWatch {
     }
   }
 
-  /// Creates the new context. If the new pairs cannot be used together, some or all of the old ones
-  /// stay in effect: a bad pair must not hold new CRLs back.
+  /// Creates the new context. If the new pairs cannot be used together, some or all of the old
+  /// pairs stay in effect, so that a bad pair does not block new CRLs.
   private func makeContext(
     _ next: inout CredentialFiles, _ trust: ClientTrust?, _ result: inout TLSReloadResult
   ) throws(TLSError) -> TLSContext {
@@ -272,6 +271,5 @@ private func isReadable(_ path: String) -> Bool {
 }
 
 extension TLSConfiguration {
-  /// The state of all files, in the order of `paths`.
   fileprivate var fileStates: [FileState] { paths.map { FileState(of: $0) } }
 }

@@ -2,20 +2,20 @@ import COpenSSL
 import Glibc
 package import Sys
 
-/// A custom BIO that connects a TLS session to its socket and to the connection's send buffer.
-/// Reads are limited by a budget of bytes for each time slice of the connection.
+/// A custom BIO (OpenSSL's I/O interface) that connects a TLS session to its socket and to the
+/// connection's send buffer. Confined to the thread of its worker.
 ///
-/// OpenSSL has read loops of its own, for records without data and for messages in several records.
-/// The budget is therefore enforced in the BIO, beneath `SSL_read`: when it is used up, the BIO
-/// reports "retry", which ends every loop. Confined to the thread of its worker.
+/// For fairness, a session may read only a *budget* of bytes before the worker serves other
+/// connections. The budget is enforced here, beneath `SSL_read`, because one `SSL_read` can loop
+/// over many records. When the budget is used up, the BIO reports "retry", which ends that loop.
 @safe
 package final class SocketBIO {
   /// The maximum number of steps that OpenSSL's state machine may take for one connection after the
   /// handshake. This limits key updates, alerts and attempts to renegotiate, which cost the server
-  /// work but carry no request. No real client needs a dozen.
+  /// work but carry no request. No real client needs a dozen of these messages.
   ///
-  /// A key update takes 3 steps, so 21 are allowed. If the client also asks the server to update
-  /// its key, an update takes 5 steps, and about 13 are allowed.
+  /// A key update takes 3 steps, so the limit allows 21 updates. An update that the server must
+  /// answer with its own takes 5 steps, so the limit allows about 13 of those.
   package static let idleMessagesMax = 64
 
   /// The maximum number of bytes that a client may send before the server responds to its
@@ -32,8 +32,8 @@ package final class SocketBIO {
   let output: ByteBuffer
   /// The number of bytes that the session may still read in this time slice.
   package private(set) var bytesLeft = 0
-  /// True if a read in this time slice was deferred because the budget was used up, not because
-  /// there were no bytes.
+  /// True if a read in this time slice was deferred because `bytesLeft` was 0, not because the
+  /// socket had no bytes.
   private(set) var isBudgetSpent = false
   /// The client has closed its side of the connection.
   private(set) var isAtEnd = false
@@ -41,7 +41,6 @@ package final class SocketBIO {
   private(set) var systemError: Int32 = 0
   /// The ClientHello, or one of its lists, is longer than any client needs.
   private(set) var hasRejectedHello = false
-  /// The number of bytes received during the handshake.
   private var handshakeBytes = 0
   private var isHandshaking = true
   /// The session that owns the BIO; nil before `attach`, and once the session is freed.
@@ -69,12 +68,12 @@ package final class SocketBIO {
   package var hasSentServerHello: Bool {
     // `destroy` clears the pointer before the session is freed.
     guard let ssl = unsafe ssl else { return false }
-    // With a count of 0, OpenSSL writes nothing and returns the length of the Finished message that
-    // the server has sent. In TLS 1.3 and in a resumption, Finished is sent with the ServerHello.
+    // In TLS 1.3 and in a resumption, the server sends Finished together with the ServerHello. So
+    // ask for the length of the sent Finished message. With a count of 0, OpenSSL writes nothing.
     var unused: UInt8 = 0
     if unsafe SSL_get_finished(ssl, &unused, 0) > 0 { return true }
     // In a full TLS 1.2 handshake, OpenSSL chooses the cipher and sends the ServerHello in one
-    // step.
+    // step. So a chosen cipher shows that the ServerHello was sent.
     return unsafe SSL_version(ssl) != TLS1_3_VERSION && SSL_get_pending_cipher(ssl) != nil
   }
 
@@ -85,7 +84,8 @@ package final class SocketBIO {
     isBudgetSpent = false
   }
 
-  /// Counts a step for a message without application data; returns false if it is one too many.
+  /// Counts one step of OpenSSL's state machine after the handshake. Returns false if the client
+  /// has exceeded `idleMessagesMax`.
   func countIdleMessage() -> Bool {
     idleMessages += 1
     return !isFlooded
@@ -105,7 +105,7 @@ package final class SocketBIO {
 
   enum Received {
     case bytes(Int)
-    /// There are no bytes now, or the budget is used up.
+    /// The socket has no bytes now, or `bytesLeft` is 0.
     case retry
     /// The client has closed its side, the socket has failed, or the handshake is too long.
     case end

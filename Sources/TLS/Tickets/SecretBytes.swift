@@ -20,7 +20,6 @@ struct SecretBytes: ~Copyable {
     unsafe storage.deallocate()
   }
 
-  /// Appends a byte; traps if the memory is full.
   mutating func append(_ byte: UInt8) {
     precondition(unsafe count < storage.count, "a secret exceeds its capacity")
     unsafe storage.initializeElement(at: count, to: byte)
@@ -57,7 +56,7 @@ extension SecretBytes {
   /// This is not an `init?`, because an optimized Swift 6.3.1 build miscompiles an `init?` that
   /// assigns to a noncopyable `self`: it returns nil.
   static func decoding(base64 text: Span<UInt8>) -> SecretBytes? {
-    // OpenSSL stops at a dash without an error.
+    // Reject a dash here, because OpenSSL would stop decoding at it and report success.
     if text.find("-") != nil { return nil }
     var bytes = SecretBytes(capacity: text.count + 3)
     // OpenSSL reads within the span, and writes at most 3 bytes for each 4 that it reads. Its

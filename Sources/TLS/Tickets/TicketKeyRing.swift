@@ -30,7 +30,6 @@ package final class TicketKeyRing: Sendable {
 
   private struct Keys {
     var encrypting: TicketKey
-    /// The keys in the order in which they are tried.
     var decrypting: [TicketKey]
     /// When random keys were last rotated, in Unix time.
     var rotated: Int64

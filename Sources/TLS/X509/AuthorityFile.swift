@@ -1,7 +1,7 @@
 import FoundationEssentials
 
 /// The content for a CA file's installed copy. If the file has a private key, only its certificates
-/// are returned, because the copy's group must not read the key.
+/// are returned. The copy is group-readable, so it must not contain the key.
 ///
 /// - Throws: why the certificates beside a key cannot be used.
 package func authoritiesWithoutKeys(in file: NamedBytes) throws(TLSError) -> [UInt8] {

@@ -67,7 +67,8 @@ final class Certificate: @unchecked Sendable {
   }
 
   /// Whether its basic constraints say `CA:TRUE`, and its key usage, if any, allows signing
-  /// certificates. `X509_check_ca` returns 3 to 5 for old CAs without basic constraints.
+  /// certificates. Old CAs without basic constraints do not count: `X509_check_ca` returns 3 to 5
+  /// for them.
   var isAuthority: Bool { unsafe X509_check_ca(pointer) == 1 }
 
   /// Whether OpenSSL finds an extension malformed or repeated. OpenSSL then finds no issuer for the
@@ -103,8 +104,8 @@ final class Certificate: @unchecked Sendable {
   }
 
   /// Whether this CA has signed `child`, judged by name and key. The child's authority key
-  /// identifier is ignored, because it may give the serial number of another certificate of this
-  /// CA.
+  /// identifier is ignored. It may name the CA's certificate by serial number, and so would not
+  /// match a reissued certificate with the same key.
   func hasSigned(_ child: Certificate) -> Bool {
     let subject = unsafe X509_get_subject_name(pointer)
     let issuer = unsafe X509_get_issuer_name(child.pointer)
@@ -124,8 +125,11 @@ final class Certificate: @unchecked Sendable {
   }
 
   /// Whether a CRL distribution point is named relative to the issuer, which RFC 5280 §4.2.1.13
-  /// advises against. OpenSSL copies the issuer's whole name for each one before it looks for a
-  /// trusted CA: with a thousand of them, 16 KiB take seconds and 100 MB to verify.
+  /// advises against.
+  ///
+  /// An untrusted peer can abuse such points: OpenSSL copies the issuer's whole name for each
+  /// point, before it looks for a trusted CA. A 16 KiB certificate with a thousand points takes
+  /// seconds and 100 MB to verify.
   var hasRelativeDistributionPoint: Bool {
     // A new stack of DIST_POINT, which is freed here with its elements.
     let found = unsafe X509_get_ext_d2i(pointer, NID_crl_distribution_points, nil, nil)

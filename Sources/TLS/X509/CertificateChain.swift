@@ -16,13 +16,15 @@ import COpenSSL
 /// does not keep it.
 ///
 /// After one root rotation with one cross-certificate, OpenSSL, Go, GnuTLS and Java accept the
-/// chain from `sent(at:)`, whichever root they trust. No order suits every library in these cases:
+/// chain from `sent(at:)`, whichever root they trust.
+///
+/// Known limits: in these root rotations, no order of the certificates suits every library.
 ///
 /// - Two rotations between roots of different names: GnuTLS rejects the chain if it trusts only the
 ///   newest root. Removing the older cross-certificate and the oldest root from the file fixes
 ///   that, but locks out clients that have only the oldest root.
-/// - A certificate names the new root's serial number, as easy-rsa's do: OpenSSL does not accept
-///   the cross-certificate as its issuer, so curl and Python need the new root.
+/// - A certificate names its issuer by the new root's serial number, as easy-rsa's do: OpenSSL does
+///   not accept the cross-certificate as that issuer, so curl and Python need the new root.
 /// - The file has two certificates of the old root: GnuTLS rejects the chain if it trusts only the
 ///   new root. Removing one fixes that.
 /// - The chain exceeds the cross-certificate's path length: every client with only the old root
@@ -59,9 +61,13 @@ struct CertificateChain: Sendable {
     return Dictionary(zip(keys, facts.map(\.subject))) { first, _ in first }
   }
 
-  /// The names that identify the service, in no order: the leaf's DNS names except `localhost`, or
-  /// else all its alternative names, or else its subject. IP addresses are left out if possible,
-  /// because they often differ between the servers of one service.
+  /// The names that identify the service, in no order. This is the first of these that the leaf
+  /// has:
+  ///
+  /// 1. Its DNS names except `localhost`. IP addresses are left out, because they often differ
+  ///    between the servers of one service.
+  /// 2. All its alternative names.
+  /// 3. Its subject.
   var serviceNames: [String] {
     let all = unsafe CertificateFacts.alternativeNames(of: leaf.pointer).map { $0.lowercased() }
     if all.isEmpty { return [leaf.facts.subject] }
@@ -69,12 +75,11 @@ struct CertificateChain: Sendable {
     return hosts.isEmpty ? all : hosts
   }
 
-  /// Sorts the chain, starting with the first certificate for `key`. If the others form one path
-  /// from there, each is followed by its issuer. Otherwise they keep their order. Nil if no leaf
-  /// has this key.
+  /// Sorts the chain: the leaf, its issuer, that issuer's issuer, and so on. The leaf is the first
+  /// certificate that matches `key`. Nil if no leaf matches.
   ///
-  /// A root with a valid cross-certificate is left out of that path and put last, because the
-  /// server does not send it.
+  /// - If the other certificates do not form a single path, they keep their order.
+  /// - A root that has a valid cross-certificate goes last, because the server does not send it.
   ///
   /// - Parameter now: Unix time.
   func ordered(for key: PrivateKey, at now: Int64) -> CertificateChain? {
@@ -104,13 +109,14 @@ struct CertificateChain: Sendable {
     certificates.firstIndex { unsafe X509_check_private_key($0.pointer, key.pointer) == 1 }
   }
 
-  /// The part of an ordered chain that a handshake sends. It omits the roots that have a valid
-  /// cross-certificate.
+  /// The part of an ordered chain that a handshake sends. It omits a new root if the chain has a
+  /// valid cross-certificate for that root.
   ///
-  /// A client that trusts such a root has it already, and no place in the chain suits every
-  /// library. If only the older root is trusted, OpenSSL fails when the newer root precedes its
-  /// cross-certificate, and Java fails when the newer root comes last. If only the newer root is
-  /// trusted, GnuTLS fails when that root follows the older one.
+  /// A client that trusts the new root has it already. And wherever it is sent, some client fails:
+  ///
+  /// - Before its cross-certificate: OpenSSL, if it trusts only the old root.
+  /// - Last: Java, if it trusts only the old root.
+  /// - After the old root: GnuTLS, if it trusts only the new root.
   ///
   /// - Parameter now: Unix time.
   func sent(at now: Int64) -> CertificateChain {
@@ -168,8 +174,9 @@ struct CertificateChain: Sendable {
     return needed.filter { verified.contains(where: $0.isSame) }
   }
 
-  /// The valid certificates, beyond `neededByClients`, that a client needs if it lacks the file's
-  /// cross-signed root and trusts only an older root.
+  /// The certificates that only older clients need. After a root rotation, such a client trusts
+  /// only the old root, and reaches it through the new root's cross-certificate. The result omits
+  /// `neededByClients`, and certificates that are not valid now.
   ///
   /// - Parameter now: Unix time.
   func neededByOlderClients(at now: Int64, roots: KnownRoots) -> [Certificate] {
@@ -195,9 +202,9 @@ struct CertificateChain: Sendable {
     return CertificateChain(certificates: [leaf] + certificates.filter { $0 !== leaf })
   }
 
-  /// A warning if another certificate has the leaf's key, as when a renewal was appended to the
-  /// file. The first such certificate stays the leaf. The dates do not show which one is meant,
-  /// since an old certificate may outlive its renewal.
+  /// A warning if the file has several certificates for the leaf's key, as when a renewal was
+  /// appended to it. The server uses the first. It cannot choose by date, because an old
+  /// certificate may expire later than its renewal.
   func severalLeaves(path: String) -> TLSWarning? {
     let hasOther = certificates.contains { $0.hasSameKey(as: leaf) && !$0.isSame(as: leaf) }
     guard hasOther else { return nil }
@@ -207,10 +214,11 @@ struct CertificateChain: Sendable {
 
   /// A warning about the first certificate that is not followed by its issuer, or nil.
   ///
-  /// A root needs no issuer. Nor does the last of several certificates, whose issuer is a root that
-  /// clients have. A lone leaf does need one, because few CAs work without an intermediate.
-  /// Cross-signed roots at the end are not checked, and may be the issuer of any earlier
-  /// certificate.
+  /// - A root needs no issuer.
+  /// - The last certificate needs none either, because clients have its root. But a leaf alone gets
+  ///   a warning, because few CAs work without an intermediate.
+  /// - The cross-signed roots that `ordered` puts last are not checked. They may be the issuer of
+  ///   any earlier certificate.
   func brokenLink(path: String) -> TLSWarning? {
     let facts = self.facts
     let end = certificates.count - crossSignedRootsAtEnd
@@ -220,8 +228,8 @@ struct CertificateChain: Sendable {
         unsafe X509_check_issued(certificates[other].pointer, certificate) == X509_V_OK
       }
       if certificates[index].isSelfSigned { continue }
-      // Skip the link if either certificate has an invalid extension: OpenSSL then denies the link,
-      // and `CertificateVerdict` reports the real fault.
+      // OpenSSL does not recognise the issuer if either certificate has an invalid extension. Do
+      // not warn then, because `CertificateVerdict` reports the real fault.
       if certificates[index...].prefix(2).contains(where: \.hasInvalidExtension) { continue }
       if index + 1 < end, isIssuer(index + 1) { continue }
       if (end..<facts.count).contains(where: isIssuer) { continue }

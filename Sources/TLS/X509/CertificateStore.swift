@@ -51,7 +51,6 @@ struct VerificationError: Error, CustomStringConvertible {
   var description: String { verificationText(of: Int(code)) }
 }
 
-/// OpenSSL's text for an `X509_V_ERR_…`.
 package func verificationText(of code: Int) -> String {
   // OpenSSL returns a constant, null-terminated string for every code.
   unsafe String(cString: X509_verify_cert_error_string(code))

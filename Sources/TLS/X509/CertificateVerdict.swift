@@ -3,37 +3,42 @@ import COpenSSL
 /// Predicts whether clients will accept a server's chain. The start, the reload, the commands and
 /// the status page all use this one verdict.
 ///
-/// The clients' trust anchors are unknown here. So the leaf's path of issuers is verified as far as
-/// the file has it, by OpenSSL and by Go's rules. A replacement that leads to none of the
-/// `KnownRoots` is also rejected if it drops a needed issuer that the previous chain had, or if the
-/// system's CAs trusted the previous chain.
+/// This host does not know which roots the clients trust. So the verdict follows the leaf's issuers
+/// as far as the file has them, and verifies that path with OpenSSL and with Go's rules. In two
+/// cases, a renewal must also lead to a root that this host trusts (`KnownRoots`):
 ///
-/// Clients reject these chains, although the redirector may accept them:
+/// - It drops a needed issuer that the previous chain had.
+/// - The system's CAs trusted the previous chain.
 ///
-/// - In a reload or the certbot hook, a chain from a CA that clients do not trust.
+/// Known limits: the redirector may accept these chains, although clients reject them.
+///
+/// - A chain from a CA that clients do not trust, if a reload or the certbot hook installs it.
 /// - A chain from a new CA with the previous CA's name. The redirector notices this change if
 ///   `--vault-cacert` has the previous root.
-/// - A chain that ends before an intermediate that clients need, if the chain is from a new private
-///   CA or is loaded at a start. This fault gets at most a warning.
-/// - A chain with an expired intermediate above the leaf's issuer, again from a new private CA or
-///   at a start. This fault gets a warning and an expiry alert.
+/// - At a start, or from a new private CA: a chain that ends before an intermediate that clients
+///   need. It gets at most a warning.
+/// - At a start, or from a new private CA: a chain with an expired intermediate above the leaf's
+///   issuer. It gets a warning and an expiry alert.
 /// - For Python 3.13, a chain whose root fails strict mode and is not in the file.
 ///
-/// The verdict rejects these chains, although some clients accept them:
+/// Known limits: the verdict rejects these chains, although some clients accept them.
 ///
-/// - A replacement drops a private root's valid cross-certificate, or the cross-certificate breaks
-///   a rule. Clients that trust that root accept the chain. (An expired cross-certificate in the
-///   file is not rejected, but raises an expiry alert.)
-/// - A replacement leads to a public root that this host's `ca-certificates` package still lacks.
-/// - The leaf has only a common name, which curl accepts and Go does not.
+/// - A renewal that drops a private root's valid cross-certificate, or a chain whose
+///   cross-certificate breaks a rule. Clients that trust the root itself accept both.
+/// - A renewal that leads to a public root that this host's `ca-certificates` package still lacks.
+/// - A leaf with only a common name, which curl accepts and Go does not.
+///
+/// An expired cross-certificate is not rejected. It raises an expiry alert, unless the file or this
+/// host has the root that it stands for.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
   package struct Rejection: Equatable, Sendable {
     package enum Cause: Equatable, Sendable {
       case leafValidity, intermediateValidity, missingIntermediate
       case noSubjectAlternativeName
-      /// The chain breaks a rule of Go's. A renewal may repeat a fault of the current chain, so
-      /// `isLeaf` keeps a CA's fault from excusing the same fault in a new leaf.
+      /// The chain breaks one of Go's rules. A reload or a sync tolerates a `Cause` that the
+      /// current chain has too. `isLeaf` is part of the cause, so that a fault of the current CA
+      /// does not excuse the same fault in a new leaf.
       case go(GoRule, isLeaf: Bool)
       /// The system's CAs verify the previous chain, but not the new one.
       case lostSystemTrust
@@ -148,12 +153,14 @@ package struct CertificateVerdict: Sendable {
     return CertificationPath(verified: verified)
   }
 
-  /// Whether the path to a known root could give another verdict than the file's own path. Reading
-  /// the system's CAs is slow, so `pathOfClients` skips them for an ordinary chain.
+  /// Whether `pathOfClients` must build the path to a root that this host trusts, because that path
+  /// could change the verdict. False for an ordinary chain, since reading the system's CAs is slow.
   private func needsKnownRoots(_ go: GoVerdict) -> Bool {
-    // OpenSSL's strict checks and the comparison of issuer names need the leaf's issuer.
+    // If the file lacks the leaf's issuer, only this host's CAs can supply it. OpenSSL's strict
+    // checks and Go's comparison of issuer names both need that issuer.
     let isLeafAlone = path.certificates.count == 1 && !path.top.isSelfSigned
-    // If a CA has two certificates, OpenSSL takes the first, even if its signature is weak.
+    // Clients may use a weakly signed certificate that `path` avoids: if a CA has two certificates,
+    // OpenSSL takes the first.
     let hasOddSignature = chain.certificates.contains {
       !$0.isSelfSigned && CertificateFields($0)?.hasAllowedSignature == false
     }
@@ -179,8 +186,9 @@ package struct CertificateVerdict: Sendable {
     warnings.append(.notStrictlyValid(path: file, subject: subject, reason: "\(error)"))
   }
 
-  /// Rejects the chain if it reaches no known root, although the system's CAs verify `previous`.
-  /// Call it last, because any other rejection explains the failure better.
+  /// Rejects the chain if the system's CAs verify `previous`, but the new chain reaches no root
+  /// that this host trusts. Call this last, because any other rejection explains the failure
+  /// better.
   private mutating func checkSystemTrust(since previous: CertificateChain) {
     // A renewal's path usually ends at the same certificate as before. Test that first, to avoid
     // reading the system's CAs.
@@ -205,23 +213,23 @@ package struct CertificateVerdict: Sendable {
         )
       }
     } else if severalLeaves == nil, let warning = chain.brokenLink(path: file) {
-      // A file with a second leaf skips this check, because its order is always broken.
+      // A file with several leaves gets no warning about its order, which is always broken.
       warnings.append(warning)
     }
   }
 
   private func hasLostLink(since previous: CertificateChain) -> Bool {
-    // Whether `chain` has a valid issuer for the new path's last certificate: an intermediate, or a
-    // cross-certificate if that certificate is a root.
+    // Whether `chain` can extend the new path beyond its last certificate, `path.top`. That takes a
+    // valid intermediate. If `path.top` is a root, it takes a valid cross-certificate.
     func hasLinkAboveTop(_ chain: CertificateChain) -> Bool {
       chain.issuers(of: path.top).contains { !$0.isSelfSigned && $0.isValid(at: now) }
     }
     return hasLinkAboveTop(previous) && !hasLinkAboveTop(chain)
   }
 
-  /// Whether the leaf has a new issuer that the file lacks, although the file has another
-  /// intermediate, such as the old CA's. That intermediate shows that clients need one. False if
-  /// the previous chain lacked its own leaf's issuer too.
+  /// Whether the file has the wrong intermediate, as when a leaf from a new CA comes with the old
+  /// CA's intermediate. Any intermediate in the file shows that clients need one. False if the
+  /// previous chain lacked its own leaf's issuer too.
   private func hasWrongIntermediate(since previous: CertificateChain) -> Bool {
     let isIssuerUnknown = [chain, previous].allSatisfy { $0.issuers(of: chain.leaf).isEmpty }
     let hasIntermediate = chain.certificates.dropFirst().contains { !$0.isSelfSigned }

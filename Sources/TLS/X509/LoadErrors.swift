@@ -27,7 +27,6 @@ package func loadErrors(chain: NamedBytes?, key: NamedBytes?) -> [TLSError] {
   return fileErrors.isEmpty ? pairErrors : fileErrors
 }
 
-/// The error that keeps a CA file from loading, if any.
 package func loadErrors(authorities file: NamedBytes, verifiesClients: Bool) -> [TLSError] {
   do { _ = try PEMFile(file).certificates(skipsMisplaced: !verifiesClients) } catch {
     return [error]

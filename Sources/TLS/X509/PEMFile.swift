@@ -18,7 +18,7 @@ struct PEMFile {
 
   let path: String
   let items: [PEMItem]
-  /// The file's mode, from stat(2). Text that comes from no file counts as private.
+  /// The file's mode, from stat(2); 0600 for text that comes from no file.
   private(set) var mode: UInt32 = 0o600
 
   /// - Throws: `.file`, `.unusable`, or `.empty` for a file of white space only.
@@ -139,7 +139,6 @@ struct PEMFile {
     }
   }
 
-  /// The items of `kind`. Throws if there are none.
   private func items(of kind: Kind, skipsMisplaced: Bool) throws(TLSError) -> [PEMItem] {
     let all = items.filter { $0.kind == kind }
     let placed = all.filter { !$0.isMisplaced }

@@ -53,8 +53,8 @@ final class DERBytes {
 
 /// Splits a file into items, and drops only comments and explanatory text (RFC 7468 §5.2).
 ///
-/// OpenSSL's own reader needs each boundary on a line of its own, and silently skips a block whose
-/// boundary is not. This scanner accepts white space anywhere (RFC 7468 §3, "lax"), and the
+/// OpenSSL's own reader silently skips a block unless its BEGIN and END markers have lines of their
+/// own. This scanner accepts white space anywhere (RFC 7468 §3, "lax"). It also accepts the
 /// brackets and quotes in which `vault read -field` and `jq` print lists.
 struct PEMScanner {
   /// Scanning stops above this number of items, which no valid file reaches.
@@ -64,8 +64,12 @@ struct PEMScanner {
   /// digits is ignored, because explanatory text has fingerprints.
   private static let dataBytesMin = 64
 
-  /// What the line has before the scan position, since the last complete block: only white space
-  /// and list punctuation, a `#`, a `#` and text, or other text.
+  /// What precedes the scan position on its line. A complete PEM block does not count.
+  ///
+  /// - `blank`: only white space, or a list's punctuation.
+  /// - `hash`: a `#`.
+  /// - `comment`: a `#`, and then text.
+  /// - `text`: other text.
   private enum Prefix { case blank, hash, comment, text }
 
   private(set) var items: [PEMItem] = []
@@ -146,9 +150,9 @@ struct PEMScanner {
     isAccountedFor = true
   }
 
-  /// Consumes the boundary at `index`, with its block if it begins one.
+  /// Consumes the BEGIN or END marker at `index`. After a BEGIN marker, it also reads the block.
   ///
-  /// - Returns: where to continue; nil if there is no boundary.
+  /// - Returns: where to continue; nil if there is no marker.
   private mutating func boundary(in text: Span<UInt8>, at index: Int) -> Int? {
     if text.has("-----END", at: index) {
       reportStray("an END line without a BEGIN line")
@@ -220,8 +224,9 @@ extension Span<UInt8> {
       && [[0xFE, 0xED, 0xFE, 0xED], [0xCE, 0xCE, 0xCE, 0xCE]].contains((0..<4).map { self[$0] })
   }
 
-  /// Whether the bytes begin with a DER SEQUENCE. Text that begins with "0" has the same first
-  /// byte. So the length must also have the long form, or an INTEGER must follow, as in short keys.
+  /// Whether the bytes begin with a DER SEQUENCE. Its tag, 0x30, is also the character "0". So, to
+  /// rule out text, this requires a long-form length, or an INTEGER as the first element. Short
+  /// keys have the latter.
   fileprivate var beginsWithDER: Bool {
     count > 2 && self[0] == 0x30 && ((0x80...0x84).contains(self[1]) || self[2] == 0x02)
   }
@@ -243,7 +248,6 @@ extension Span<UInt8> {
     return start + length <= count ? start..<start + length : nil
   }
 
-  /// The tags of the first elements in `content`.
   private func tags(in content: Range<Int>) -> [UInt8] {
     var tags = [UInt8]()
     var index = content.lowerBound

@@ -1,8 +1,8 @@
 /// Decides whether a new pair replaces the current one, for the daemon and for the commands.
 ///
-/// A command that an operator runs is strict, because the operator can correct the fault. An
-/// unattended caller rejects only a pair that is worse than the current one, because a mistaken
-/// rejection lets the current certificate expire. The numbers below are exit codes.
+/// The install and setup commands are strict, because an operator is there to correct the fault.
+/// The other callers run unattended. They reject only a pair that is worse than the current one,
+/// because a mistaken rejection lets the current certificate expire. Numbers are exit codes.
 ///
 /// | The new pair | Install or setup command | Reload, certbot hook, AWS module | Sync |
 /// |---|---|---|---|
@@ -15,12 +15,12 @@
 /// | is older | 0; see `Caller.setupCommand` | install | reject, unless `isCurrentFromSource` |
 /// | becomes valid within an hour | 69 | wait | reject until then |
 ///
-/// - The last sixth and the last day refer to the current leaf's lifetime. The last day never
-///   begins before the last sixth.
+/// - "The last sixth" and "the last day" are the end of the current leaf's lifetime. If that sixth
+///   is shorter than a day, it counts as the last day.
 /// - Once the current leaf has expired, an unattended caller objects only to a pair that shares no
 ///   name. A sync also still objects to an older pair.
-/// - To wait, the hook installs the pair, and the daemon serves it once it is valid. A restart
-///   before then would serve it too early, so the AWS module keeps the old pair instead.
+/// - "Wait" means that the hook installs the pair, and the daemon serves it once it is valid. The
+///   AWS module keeps the old pair instead, because a restart would serve the new pair too early.
 /// - A pair that cannot be loaded never gets here: the commands exit with 64, 66 or 78.
 package struct PairDecision: Sendable {
   package enum Caller: Equatable, Sendable {
@@ -28,14 +28,15 @@ package struct PairDecision: Sendable {
     case reload
     /// A renewal tool's hook, or a script that acts on the output of `--check-replacement`.
     case hook
-    /// A sync of a source file. Another program may have reused that file's path.
+    /// A sync of a source file. A sync is stricter than a reload, because another program may have
+    /// reused the source file's path.
     ///
     /// - Parameter isCurrentFromSource: the current pair was copied from this source file. An older
-    ///   pair there then means that the operator is undoing a renewal.
+    ///   pair in that file then means that the operator is undoing a renewal.
     case sync(isCurrentFromSource: Bool)
     case command(isForced: Bool)
-    /// - Parameter hasRecord: whether a checksum shows what was last copied from the source files.
-    ///   If not, an older pair is skipped, because the current pair may be its renewal.
+    /// - Parameter hasRecord: if false, an older pair is skipped, because the current pair may be
+    ///   its renewal. `FilePlacement` passes false if no checksum shows which pair was last copied.
     case setupCommand(hasRecord: Bool)
   }
 
@@ -93,8 +94,8 @@ private struct Rules {
   /// The current leaf is missing, or clients reject it for its dates. Almost any new pair is then
   /// better.
   private var isCurrentUseless = true
-  /// The current leaf is about to expire, so a doubt about the new CA or a dropped name must not
-  /// stop its renewal.
+  /// The current leaf is about to expire. An unknown CA or a dropped name then no longer stops its
+  /// renewal.
   private var isUrgent = true
   private var currentRejections: [CertificateVerdict.Rejection.Cause] = []
 
@@ -106,8 +107,9 @@ private struct Rules {
       current, file: replacement.file, replacing: nil, roots: replacement.roots, now: now)
     currentRejections = verdict.rejections.map(\.cause).filter { $0 != .leafValidity }
     if isSync {
-      // A sync waives its checks later than other callers, because it retries each minute, and its
-      // rejection raises an alert.
+      // A sync stays strict until the current leaf's last day, and a reload or a hook only until
+      // the last sixth of its lifetime. A sync can afford that, because it retries each minute, and
+      // its rejection raises an alert.
       isCurrentUseless = now > leaf.notAfter
       isUrgent = now >= max(leaf.lastSixthStart, leaf.notAfter - Self.day)
     } else {
@@ -135,8 +137,8 @@ private struct Rules {
       return [.sync(isCurrentFromSource: false), .setupCommand(hasRecord: false)].contains(caller)
     case _ where isAttended: return true
     case _ where isCurrentUseless: return false
-    // This host may just lack a new public root, so accept the pair if the current leaf expires
-    // soon.
+    // The system's CAs do not verify the new chain, but they may just lack a new public root. So
+    // accept the pair if the current leaf expires soon.
     case .rejected(let rejection) where rejection.cause == .lostSystemTrust: return !isUrgent
     case .rejected(let rejection): return !currentRejections.contains(rejection.cause)
     case .lostNames, .otherAuthority: return isSync && !isUrgent

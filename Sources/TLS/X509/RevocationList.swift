@@ -18,22 +18,21 @@ final class CRL {
 
 /// A certificate revocation list (CRL), indexed for lookups.
 ///
-/// OpenSSL itself hashes the whole CRL in every handshake that uses it, before it knows whether
-/// the client's certificate is genuine, and sorts the CRL in the first one. With a CRL of 20 MiB,
-/// this takes many milliseconds of a worker's time. This type therefore verifies and sorts a CRL
-/// once, when it is loaded. After that, checking the signature means comparing keys, and finding a
-/// serial number is a binary search.
+/// This type verifies and sorts a CRL once, when it is loaded. A handshake then only compares the
+/// signer's key, and finds a serial number by binary search. OpenSSL alone would hash the whole CRL
+/// in every handshake, even for a forged client certificate, and sort it in the first handshake.
+/// With a CRL of 20 MiB, that takes many milliseconds of a worker's time.
 ///
 /// A CRL takes about 8 times its file's size in memory, and 16 times during a reload.
 ///
-/// `@unchecked` is safe because the CRL does not change after `init`, except that OpenSSL sorts an
-/// unverified one at its first use, under the CRL's lock. OpenSSL counts its references
-/// atomically.
+/// `@unchecked` is safe because the CRL does not change after `init`, with one exception. If `init`
+/// did not index the CRL, OpenSSL sorts it at its first use, under the CRL's lock. OpenSSL counts
+/// its references atomically.
 @safe
 final class RevocationList: @unchecked Sendable {
-  /// The maximum size in bytes of a CRL that no CA of the client CA file has signed. OpenSSL
-  /// verifies such a CRL in each handshake. A longer one is not used, and the clients of its
-  /// issuer are rejected.
+  /// The maximum size in bytes of a CRL that no client CA has signed. Such a CRL cannot be verified
+  /// when it is loaded, so OpenSSL verifies it in each handshake. Above this size, the clients of
+  /// its issuer are rejected instead.
   static let unverifiedBytesMax = 1 << 20
   /// The maximum number of CRLs in one file: OpenSSL sorts all its CRLs again for each one that
   /// is added.
@@ -102,8 +101,9 @@ final class RevocationList: @unchecked Sendable {
     return unsafe (value?.pointee.indirectCRL ?? 0) > 0
   }
 
-  /// True if the CRL changes another one (RFC 5280 §5.2.4), or has an entry that only such a CRL
-  /// may have. OpenSSL would treat it as a complete CRL.
+  /// True for a delta CRL, which lists only the changes to another CRL (RFC 5280 §5.2.4). Also true
+  /// if an entry has the reason removeFromCRL, which only a delta may use. OpenSSL would treat
+  /// either as a complete CRL.
   private static func isDelta(_ list: OpaquePointer) -> Bool {
     // The caller owns the CRL, which owns its entries.
     if unsafe X509_CRL_get_ext_by_NID(list, NID_delta_crl, -1) >= 0 { return true }
@@ -112,8 +112,9 @@ final class RevocationList: @unchecked Sendable {
     }
   }
 
-  /// Whether the CRL has an entry for `certificate`. Only the issuer's name and the serial number
-  /// count (RFC 5280 §5.3), because a CA with a new key also lists what its old key has signed.
+  /// Whether the CRL lists `certificate`, by issuer name and serial number (RFC 5280 §5.3). The
+  /// issuer's key is not compared, because a CA with a new key also revokes what its old key
+  /// signed.
   func contains(_ certificate: Certificate) -> Bool {
     // Both objects own their pointers. The CRL owns the entry that it finds.
     var entry: OpaquePointer?
@@ -133,9 +134,9 @@ final class RevocationList: @unchecked Sendable {
     return lists.filter { newest[$0.series] === $0 }
   }
 
-  /// A value that is equal for CRLs that replace each other: one issuer has signed them with one
-  /// key, for the same part of its certificates (RFC 5280 §5.2.5). If no configured CA has that
-  /// key, the authority key identifier stands in for the key.
+  /// Groups the CRLs that replace each other. Such CRLs have the same issuer, signing key and scope
+  /// (the issuing distribution point, RFC 5280 §5.2.5). If no client CA has the signing key, the
+  /// authority key identifier is used instead.
   private var series: [String] {
     // Only the address of the key is used.
     let key = unsafe signers.first.map { "\(UInt(bitPattern: $0))" }
@@ -145,9 +146,9 @@ final class RevocationList: @unchecked Sendable {
     ]
   }
 
-  /// Whether this is `other`, or a newer CRL from the same issuer, for the same part of its
-  /// certificates. `series` cannot tell, because it contains a key's memory address, which a reload
-  /// can change.
+  /// Whether this CRL is `other`, or a newer CRL with the same issuer and scope. The two CRLs may
+  /// come from different reloads. So this cannot compare `series`, which contains a key's memory
+  /// address.
   func replaces(_ other: RevocationList) -> Bool {
     // Both CRLs are valid as long as their objects exist.
     if unsafe X509_CRL_match(pointer, other.pointer) == 0 { return true }
@@ -179,7 +180,8 @@ final class RevocationList: @unchecked Sendable {
       nextUpdate: CertificateFacts.seconds(end))
   }
 
-  /// A warning if the CRL is too long to be used, so that the clients of its issuer are rejected.
+  /// A warning if no client CA has signed the CRL, and it is too large to verify in each handshake.
+  /// The clients of its issuer are then rejected.
   func warning(path: String) -> TLSWarning? {
     unsafe isLarge && signers.isEmpty
       ? .revocationListUnverified(path: path, issuer: issuer) : nil
@@ -227,7 +229,7 @@ final class RevocationList: @unchecked Sendable {
 
   /// Finds a serial number by binary search. Returns 1 and sets `entry` if it is revoked.
   ///
-  /// Every entry is a revocation by the CRL's own issuer: `init` rejects all other CRLs.
+  /// An entry's issuer and reason need no check, because `init` rejects indirect and delta CRLs.
   private static let find:
     @convention(c) (
       OpaquePointer?, UnsafeMutablePointer<OpaquePointer?>?, copenssl_asn1_string?, OpaquePointer?

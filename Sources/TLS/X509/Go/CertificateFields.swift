@@ -54,7 +54,6 @@ struct CertificateFields {
     }
   }
 
-  /// The value of the extension with this `NID_…`.
   subscript(nid: Int32) -> DERValue? { extensions.first { $0.nid == nid }?.value }
 
   var alternativeNames: [GeneralName] {

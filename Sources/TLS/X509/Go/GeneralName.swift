@@ -44,8 +44,9 @@ enum GeneralName {
     }
   }
 
-  /// Whether Go can check this name against name constraints. If a CA constrains any type of name
-  /// that Go reads, Go needs a valid domain in each email address, DNS name and URI.
+  /// Whether Go can check this name against name constraints: an email address, DNS name or URI
+  /// needs a valid domain. Go demands this as soon as a CA has any constraint that Go reads, even
+  /// for another type of name.
   var canBeConstrained: Bool {
     switch self {
     case .email, .dns, .uri: domain != nil

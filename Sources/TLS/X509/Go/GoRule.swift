@@ -18,7 +18,7 @@ package enum GoRule: CaseIterable, Sendable {
   case pathLength, keyUsage, policy, constrainedName
 
   enum Scope {
-    /// Go parses every certificate that it is sent, also a spare one.
+    /// Go parses every certificate that the server sends, even one that no path needs.
     case file(isBroken: (CertificateFields) -> Bool)
     /// Go checks only the certificates on a path from the leaf, and tries every possible path.
     case path(isBroken: (PathStep) -> Bool)
