@@ -21,8 +21,9 @@ package struct ConnectionBudget: Equatable, Sendable {
   package let byMemory: Int?
   private let memoryBytes: UInt64?
 
-  /// Uses `requested`, or else the lower of the limits that descriptors and memory set. An eighth
-  /// of the memory, and at least 64 MiB, is reserved for the rest of the program.
+  /// Sets the connection limit to `requested` or, if that is nil, to what both descriptors and
+  /// memory allow. An eighth of the memory, and at least 64 MiB, is reserved for the rest of the
+  /// program.
   ///
   /// - Parameters:
   ///   - descriptors: how many the process has left for connections; at least 1.
@@ -49,15 +50,14 @@ package struct ConnectionBudget: Equatable, Sendable {
 
   /// How many arenas malloc may have; nil if each thread may have its own.
   ///
-  /// An arena keeps its peak memory until it is trimmed, and each worker may at some time have used
-  /// all connection slots. In a small container on a large host, the sum of these peaks would
-  /// exceed the memory limit.
+  /// With an arena for each worker, a small container on a host with many CPUs could exceed its
+  /// memory limit. An arena keeps its peak memory until it is trimmed, and each worker may at some
+  /// time have used all connection slots.
   package func arenasMax(workers: Int) -> Int? {
     guard workers > 3, let memoryBytes else { return nil }
     let arenas = max(2, Int(memoryBytes >> 28))
     return arenas < workers ? arenas : nil
   }
 
-  /// Whether `connections` would exceed the memory limit if each took `bytesEach`.
   package var exceedsMemory: Bool { byMemory.map { connections > $0 } ?? false }
 }

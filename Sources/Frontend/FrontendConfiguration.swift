@@ -7,7 +7,6 @@ package struct FrontendConfiguration: Sendable {
   package var limits: FrontendLimits
   package var accessLog: AccessLogMode
   package var log: Log
-  /// Writes the access log.
   package var logWriter: LogWriter
 
   package init(
@@ -23,7 +22,8 @@ package struct FrontendConfiguration: Sendable {
     self.logWriter = logWriter
   }
 
-  /// The configuration of the workers for the listeners of this name; nil if there are none.
+  /// The configuration for the workers of the public, the admin or the health listeners; nil if
+  /// there is no such listener.
   ///
   /// The admin and the health listener each have a thread and connection slots of their own, so
   /// that they respond while the public ones are overloaded.

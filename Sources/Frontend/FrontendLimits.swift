@@ -47,8 +47,8 @@ package struct FrontendLimits: Sendable {
     package var closeSpread = Timeout(seconds: 5)
     /// How long a stop waits for the first byte on a new connection.
     package var shutdownFirstByte = Timeout(seconds: 1)
-    /// How long a connection must have been idle or stalled before it can be evicted. Even a
-    /// distant client needs less time than this for each step.
+    /// How long a connection must have been idle or stalled before it can be evicted. A healthy
+    /// client sends its next message sooner, even over a long distance.
     package var evictionGrace: Duration = .seconds(1)
   }
 
@@ -63,9 +63,11 @@ package struct FrontendLimits: Sendable {
     package var handshakesPerClient = 0
     /// A connection is closed after this many requests; 0: no limit.
     ///
-    /// With 1, no client hangs on a kept-alive connection when a redirector's host dies. That helps
-    /// only behind a load balancer that retries on another host. Behind any other, more calls fail,
-    /// because every call opens a new connection. Each call also pays for a handshake.
+    /// When a redirector's host dies, clients hang on their kept-alive connections. A limit of 1
+    /// prevents that, but is not the default:
+    /// - Every request opens a new connection, and pays for a handshake.
+    /// - More requests fail while the host is dead, unless the load balancer retries on another
+    ///   host.
     package var requestsPerConnection = 0
     /// The most requests held at once. To hold every client, this must be the request rate times
     /// the longest election.
@@ -76,9 +78,9 @@ package struct FrontendLimits: Sendable {
 
   /// The most work in one loop iteration, so that no client delays the others for long.
   package struct LoopBudget: Sendable {
-    /// Connections accepted per listener. This far exceeds the handshakes of an iteration, so that
-    /// clients wait in the handshake queue, which can be reordered, and not in the kernel's
-    /// backlog.
+    /// How many connections are accepted per listener. This is far more than the handshakes that
+    /// fit into an iteration. So under overload, clients wait in the handshake queue, which can be
+    /// reordered, and not in the kernel's backlog.
     package var accepts = 64
     /// Time for TLS handshakes. The last handshake may overrun it: one takes 5 ms with RSA-4096.
     package var handshakeTime: Duration = .milliseconds(2)
@@ -91,7 +93,8 @@ package struct FrontendLimits: Sendable {
     package var sliceBytes = 128 << 10
     package var sliceReads = 16
     package var sliceRequests = 64
-    /// A large response counts as several requests: one more for each multiple of this size.
+    /// A large response uses up more of `sliceRequests`: one more request for each multiple of this
+    /// size.
     package var responseBytesPerRequest = 512
   }
 
@@ -110,16 +113,17 @@ extension FrontendLimits {
   /// The memory of a TLS session with one partial record, the connection's objects, and the
   /// kernel's socket.
   private static let sessionBytes = 32 << 10
-  /// The memory of a session with the largest ClientHello (48 KiB), which OpenSSL holds twice while
-  /// it grows.
+  /// The memory of a session with the largest ClientHello (48 KiB). OpenSSL has two copies of the
+  /// message while its buffer grows.
   private static let handshakeBytes = 96 << 10
   /// The memory of a client's certificate chain (16 KiB), both as received and as parsed.
   private static let clientCertificateBytes = 32 << 10
   /// What one read may add to an incomplete request head.
   private static let readBytes = 16 << 10
 
-  /// The most memory that one connection can take in this process and in the kernel. It is either
-  /// in its handshake, or has an almost complete request head and unread responses.
+  /// The most memory that one connection can take in this process and in the kernel. That is the
+  /// larger of two worst cases: a handshake, or an almost complete request head together with
+  /// unread responses.
   package func connectionBytesMax(hasClientCertificates: Bool) -> Int {
     let handshake = Self.handshakeBytes + (hasClientCertificates ? Self.clientCertificateBytes : 0)
     let request = message.headBytesMax + Self.readBytes

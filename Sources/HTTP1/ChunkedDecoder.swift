@@ -21,7 +21,6 @@ package struct ChunkedDecoder: Sendable {
   private let limits: MessageLimits
   private var phase = Phase.size
   private var failure = RequestError.invalidChunkSize
-  /// Data bytes remaining in this chunk.
   private var dataLeft: UInt64 = 0
   private var sizeDigits = 0
   /// Bytes read so far of this size line, or of the trailer section.

@@ -99,8 +99,8 @@ struct FieldSection {
     phase = .lineFeed
   }
 
-  /// Keeps the value of a field that matters. The names of these fields all have different lengths,
-  /// so the length alone excludes almost every other field.
+  /// Keeps the value of a field that this server uses. It compares the name's length first, which
+  /// rules out most other fields cheaply.
   private mutating func handleField(
     _ bytes: Span<UInt8>, name: Range<Int>, value: Range<Int>
   ) throws(RequestError) {

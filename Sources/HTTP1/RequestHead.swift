@@ -28,7 +28,8 @@ package struct RequestHead: Equatable, Sendable {
   package func field(
     _ name: StaticString, in bytes: Span<UInt8>, after previous: Range<Int>? = nil
   ) -> Range<Int>? {
-    // The parser has checked that each line ends in CRLF, and has no other control byte but HTAB.
+    // `endOfFieldValue` stops at a control byte other than HTAB. That must be the line's CRLF,
+    // because the parser has refused any other.
     var start = bytes.endOfFieldValue(from: (previous ?? target.range).upperBound) + 2
     while start < headBytes - 2 {
       let colon = bytes.endOfToken(from: start)
@@ -63,12 +64,13 @@ package struct RequestTarget: Equatable, Sendable {
 }
 
 extension RequestTarget {
-  /// Parses the target at `whole`, whose bytes the caller has checked. `query` is the offset of its
-  /// first `?`; nil if it has none.
+  /// Parses the request target at `whole`, whose bytes the caller has checked. `query` is the
+  /// offset of its first `?`; nil if it has none. Two forms are accepted:
+  /// - A path that begins with `/`.
+  /// - An http or https URL with a valid host (RFC 9112 §3.2.2). Its scheme and host are dropped.
   ///
-  /// The target must be a path that begins with `/`, or an http or https URL with a valid host
-  /// (RFC 9112 §3.2.2), whose scheme and host are left out. Everything else is refused: the target
-  /// is appended to `Location: https://host:port`, and must never be able to change that host.
+  /// The result is appended to `Location: https://host:port`. Any other form is refused, because it
+  /// might change that host.
   init(_ bytes: Span<UInt8>, _ whole: Range<Int>, query: Int?) throws(RequestError) {
     let pathEnd = query ?? whole.upperBound
     if bytes[whole.lowerBound] == UInt8(ascii: "/") {
@@ -95,8 +97,8 @@ extension RequestTarget {
   }
 }
 
-/// The request methods that metrics and responses distinguish (RFC 9110 §9, RFC 5789). Every other
-/// method is `other`, and reaches the responder like the rest.
+/// The request methods that metrics and responses distinguish (RFC 9110 §9, RFC 5789). Any other
+/// method, such as Vault's LIST, is `other`, and is served too.
 package enum Method: UInt8, Sendable, CaseIterable {
   case get, head, post, put, patch, delete, options, trace, connect, other
 

@@ -23,10 +23,10 @@ package struct RequestParser: Sendable {
   /// one after a body (RFC 9112 §2.2).
   package var hasBegun: Bool { requestLine.hasBegun(position) }
 
-  /// - Parameter bytes: all bytes received since the beginning of the head: those of the last call,
-  ///   and more. After a complete head, the next call must begin with the first byte of the next
-  ///   head.
-  /// - Returns: after a failure, always the same failure.
+  /// - Parameter bytes: all bytes received since the beginning of the head, including those passed
+  ///   to earlier calls. After a complete head, the next call must begin with the first byte of the
+  ///   next head.
+  /// - Returns: the result so far. After a failure, every later call returns that failure.
   package mutating func parse(_ bytes: Span<UInt8>) -> ParseResult {
     if let failure { return .failed(failure) }
     do {
@@ -58,7 +58,6 @@ package struct RequestParser: Sendable {
     return try head()
   }
 
-  /// Checks the rules that need all fields, and returns the head.
   private func head() throws(RequestError) -> RequestHead {
     let version = requestLine.version
     guard fields.host != nil || version == .http10 else { throw .missingHost }
@@ -71,8 +70,8 @@ package struct RequestParser: Sendable {
       keepsAlive: !fields.hasConnectionClose
         && (version == .http11 || fields.hasConnectionKeepAlive),
       framing: framing,
-      // `Expect: 100-continue` is ignored in HTTP/1.0, and without a body the client does not wait
-      // (RFC 9110 §10.1.1).
+      // Ignore `Expect: 100-continue` in HTTP/1.0, and in a request without a body, where the
+      // client has nothing to withhold (RFC 9110 §10.1.1).
       expectsContinue: fields.expectsContinue && version == .http11 && framing != .none,
       isWebSocket: fields.upgradesToWebSocket,
       host: fields.host,

@@ -11,7 +11,7 @@ package protocol Responder: AnyObject {
     into output: inout OutputSpan<UInt8>
   ) -> ResponderOutcome
 
-  /// Responds to a request that the frontend rejects, with the reason in the body.
+  /// Responds to a request that the front end refuses, with the reason in the body.
   ///
   /// - Parameters:
   ///   - message: printable ASCII without `"` and `\`.
@@ -20,8 +20,8 @@ package protocol Responder: AnyObject {
     status: Int, message: StaticString, context: ResponseContext,
     into output: inout OutputSpan<UInt8>)
 
-  /// Whether this is the target of health checks. Under overload, the front end prefers clients
-  /// that have fetched it.
+  /// Whether the request is for the health check's path. Under overload, the front end prefers
+  /// clients that have fetched that path.
   func isHealthPath(_ target: RequestTarget, in bytes: Span<UInt8>) -> Bool
 
   /// How long the request may wait in total. Called after `respond` has returned `.hold`.
@@ -29,8 +29,9 @@ package protocol Responder: AnyObject {
   /// - Parameter waited: how long ago the request arrived.
   func holdTime(waited: Duration) -> Duration
 
-  /// Whether the last `.hold` counts in metrics and reports. False while the target is only briefly
-  /// suspect. The same request may still count if it is retried and held again.
+  /// Whether the last `.hold` counts in metrics and reports. False while the target has been
+  /// suspect for under 50 ms, which is usually jitter. The request may still count later, if it is
+  /// retried and held again.
   var isHoldCounted: Bool { get }
 
   /// - Parameter isAbandoned: the client has closed its connection.
@@ -87,9 +88,10 @@ package struct ResponseContext: Sendable {
 }
 
 package enum ResponderOutcome: Equatable, Sendable {
-  /// The responder has appended a complete response with this status. `locationHost` is the host in
-  /// its `Location`, for the access log; empty if it has none. `unsentBytes` is the size of a body
-  /// that was created and then left out, because the request was HEAD.
+  /// The responder has appended a complete response with this status.
+  /// - `locationHost`: the host in `Location`, for the access log; empty without that field.
+  /// - `unsentBytes`: the size of a body that was created and then left out, because the request
+  ///   was HEAD.
   case responded(status: Int, locationHost: String = "", unsentBytes: Int = 0)
   /// The responder has appended an error for a valid request that it will not serve. Operators
   /// should learn of it: the frontend reports `reason` together with the client's address.

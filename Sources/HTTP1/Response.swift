@@ -21,7 +21,6 @@ extension OutputSpan<UInt8> {
   /// Appends the whole response, but no body if the request was HEAD (RFC 9110 §9.3.2).
   ///
   /// - Parameter server: the value of the `Server` field.
-  /// - Returns: what a responder returns for this response.
   @discardableResult
   package mutating func append(
     _ response: Response, server: Span<UInt8>, context: ResponseContext
@@ -80,7 +79,6 @@ extension OutputSpan<UInt8> {
     }
   }
 
-  /// `value` must not be negative.
   mutating func append(decimal value: Int) {
     assert(value >= 0, "a response has no negative numbers")
     var digits = InlineArray<20, UInt8>(repeating: 0)
@@ -97,9 +95,11 @@ extension OutputSpan<UInt8> {
 
   // MARK: Bytes
 
-  /// If `bytes` do not fit, this fills the span to its last byte, and traps in debug builds: the
-  /// responder has declared too small a size for its response. The frontend always provides one
-  /// byte more than declared, so it recognises a truncated response by a full span, and drops it.
+  /// Appends `bytes`. If they do not fit, the responder has declared too small a
+  /// `responseBytesMax`.
+  ///
+  /// A debug build then traps, and a release build fills the span to its last byte. The front end
+  /// provides one byte more than declared, so a full span tells it to drop the truncated response.
   @inline(__always)
   package mutating func append(contentsOf bytes: Span<UInt8>) {
     let free = freeCapacity

@@ -31,7 +31,6 @@ extension UInt8 {
   @inline(__always)
   var isLetter: Bool { (self | 0x20) &- UInt8(ascii: "a") < 26 }
 
-  /// Nil unless this is a hexadecimal digit, in upper or lower case.
   @inline(__always)
   var hexadecimalValue: UInt8? {
     if isDigit { return self &- UInt8(ascii: "0") }
@@ -96,8 +95,8 @@ extension Span<UInt8> {
     return index
   }
 
-  /// The offset of the first byte at or after `start` that ends a field value, or the end. Any
-  /// control byte but HTAB ends it; spaces, visible ASCII and obs-text do not (RFC 9110 §5.5).
+  /// The offset of the first control byte other than HTAB, searching from `start`; `count` if there
+  /// is none. Only such a byte ends a field value (RFC 9110 §5.5).
   @inline(__always)
   func endOfFieldValue(from start: Int) -> Int {
     var index = skip(from: start, \.valueBytes)
@@ -105,10 +104,12 @@ extension Span<UInt8> {
     return index
   }
 
-  /// True if `range` has only bytes that can occur in a host and port (RFC 3986 §3.2.2), or none.
+  /// True if `range` is empty, or has only bytes that can occur in a host and port (RFC 3986
+  /// §3.2.2).
   ///
-  /// Like Vault's HTTP server, this does not check the structure, because real clients send an empty
-  /// host, or an IPv6 address with a zone or without brackets. The value never reaches a response.
+  /// Like Vault's HTTP server, this does not check the structure, because real clients send an
+  /// empty host, or an IPv6 address with a zone or without brackets. The value never reaches a
+  /// response.
   @inline(__always)
   func isHost(_ range: Range<Int>) -> Bool {
     var index = skip(from: range.lowerBound, \.nameBytes)
@@ -116,8 +117,8 @@ extension Span<UInt8> {
     return index >= range.upperBound
   }
 
-  /// The offset of the first byte at or after `start` that is outside 0x21…0x7E, or is `?` or `#`,
-  /// or the end.
+  /// The offset of the first `?`, `#` or byte outside 0x21…0x7E, searching from `start`; `count` if
+  /// there is none.
   @inline(__always)
   func endOfTargetPart(from start: Int) -> Int {
     var index = skip(from: start, \.targetBytes)

@@ -39,14 +39,13 @@ extension ProxyHeaderParser {
     return .complete(header, consumed: end)
   }
 
-  /// Returns `header` if all its bytes have arrived.
   private func result(_ bytes: Span<UInt8>, _ end: Int, _ header: ProxyHeader) -> ProxyParseResult {
     bytes.count >= end ? .complete(header, consumed: end) : .incomplete(needs: end)
   }
 
   /// The length in bytes of the addresses, given the family and protocol in byte 13; nil for an
-  /// unassigned value, which must be refused. For UNSPEC, the length is unknown: it counts as 0,
-  /// and nothing after the fixed part is read.
+  /// unassigned value, which must be refused. UNSPEC has no defined length. It gets 0, and the
+  /// caller then skips the rest of the header.
   private func addressBytes(ofFamily byte: UInt8) -> Int? {
     switch byte {
     case 0x11, 0x12: 12  // IPv4: TCP, UDP
@@ -57,9 +56,9 @@ extension ProxyHeaderParser {
     }
   }
 
-  /// Reads the addresses of TCP. Other valid combinations of family and protocol are treated as
-  /// UNSPEC, as §2.2 requires of receivers that do not support them: the header is valid, but
-  /// contains no client address.
+  /// Reads the client's address if the connection is TCP over IPv4 or IPv6. For UDP and UNIX
+  /// sockets, the header is valid but has no client address. §2.2 requires a receiver to treat what
+  /// it does not support as UNSPEC.
   private func addresses(_ bytes: Span<UInt8>) -> ProxyHeader {
     var header = ProxyHeader(version: .v2, command: .proxy)
     switch bytes[13] {

@@ -21,7 +21,6 @@ extension ProxyHeaderParser {
     throw .malformedLine
   }
 
-  /// The texts that may follow `PROXY`, each with the family of its addresses.
   private var protocols: [(StaticString, SocketAddress.Family?)] {
     [(" TCP4 ", .ipv4), (" TCP6 ", .ipv6), (" UNKNOWN", nil)]
   }
@@ -126,8 +125,6 @@ extension ProxyHeaderParser {
     return port
   }
 
-  /// True for the bytes of addresses and ports: a hexadecimal digit, `.`, `:` or the space between
-  /// them.
   private func isEndpointByte(_ byte: UInt8) -> Bool {
     switch byte {
     case UInt8(ascii: "0")...UInt8(ascii: ":"), UInt8(ascii: "."), UInt8(ascii: " "),

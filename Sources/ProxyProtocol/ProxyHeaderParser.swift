@@ -17,8 +17,8 @@ package struct ProxyHeaderParser: Sendable {
     acceptsV2 = mode != .v1
   }
 
-  /// - Parameter bytes: all bytes of the connection, from the first one. Reading them again costs
-  ///   little: at most 107 bytes of version 1, or 16 of version 2.
+  /// - Parameter bytes: all bytes of the connection, from the first one. Parsing an incomplete
+  ///   header again costs little: it examines at most 107 bytes in version 1, and 16 in version 2.
   package func parse(_ bytes: Span<UInt8>) -> ProxyParseResult {
     do throws(ProxyHeaderError) {
       guard let version = try Self.version(of: bytes) else {
@@ -37,8 +37,8 @@ package struct ProxyHeaderParser: Sendable {
     }
   }
 
-  /// Whether a stream begins with the signature of either version. For version 1, `PROXY` is
-  /// enough, because Vault's parser accepts any word that begins with it.
+  /// Whether a stream begins with the signature of either version. For version 1, the five bytes
+  /// `PROXY` are enough, because Vault takes any stream that begins with them for a header.
   package static func signature(in bytes: Span<UInt8>) -> ProxySignature {
     do {
       return try version(of: bytes) == nil ? .undecided : .present
@@ -101,7 +101,7 @@ package enum ProxyProtocolMode: String, Sendable, CaseIterable {
   case any
 }
 
-/// The content of a PROXY header, which describes the connection that it precedes.
+/// The content of a PROXY header.
 ///
 /// The specification is haproxy's doc/proxy-protocol.txt. The section numbers in this module refer
 /// to it.
@@ -188,7 +188,7 @@ package enum ProxyHeaderError: String, Error, Sendable, CaseIterable {
   }
 }
 
-/// The signature at the start of version 2 (§2.2): `\r\n\r\n\0\r\nQUIT\n`.
+/// The version 2 signature (§2.2): `\r\n\r\n\0\r\nQUIT\n`.
 private let v2Signature: InlineArray<12, UInt8> = [
   0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A,
 ]

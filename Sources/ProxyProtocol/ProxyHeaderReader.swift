@@ -13,7 +13,7 @@ package struct ProxyHeaderReader {
 
   /// Peeks at the socket, and reads the header when it is complete.
   ///
-  /// - Parameter seen: how many bytes the previous peek returned.
+  /// - Parameter seen: how many bytes the previous peek returned. Only the recursive call sets it.
   /// - Returns: the results of the peek and of the parser. If there was nothing to parse, `header`
   ///   is nil and `result` says why.
   package mutating func read(
@@ -26,9 +26,9 @@ package struct ProxyHeaderReader {
     guard case .bytes(let count) = peeked else { return (peeked, nil) }
     switch parsed {
     case .incomplete(let needs):
-      // The socket has more bytes than the peek returned. Either they have just arrived, and a
-      // second peek shows them, or they follow an urgent byte, which a peek does not pass. In the
-      // second case the header is refused, because the poller would wake the worker in a busy loop.
+      // If the socket has more bytes than the peek returned, they have usually just arrived, so
+      // peek again. If that shows nothing new, they follow a TCP urgent byte, at which a peek
+      // stops. Refuse such a header, because the poller would wake the worker in a busy loop.
       if socket.unreadBytes > count {
         guard count > seen else { return (peeked, .failed(.notProxyHeader)) }
         return read(socket, pool, parser, seen: count)
@@ -43,9 +43,9 @@ package struct ProxyHeaderReader {
     return (peeked, parsed)
   }
 
-  /// Makes the poller wake the worker only when more bytes have arrived than the last peek
-  /// returned. Otherwise an incomplete header would wake it all the time, because polling is
-  /// level-triggered.
+  /// Makes the socket readable only once it has this many bytes (SO_RCVLOWAT). An incomplete header
+  /// stays in the socket, so the level-triggered poller would otherwise wake the worker all the
+  /// time.
   private mutating func setLowWater(_ bytes: Int, of socket: borrowing StreamSocket) {
     guard bytes != lowWater else { return }
     lowWater = Int32(clamping: bytes)

@@ -2,8 +2,9 @@ package import Sys
 
 /// Whether connections begin with a PROXY header, and who may send one.
 ///
-/// An NLB that preserves client addresses connects from the clients' addresses, which are not in
-/// `sources`. Every client is then refused, while the NLB's own health checks pass.
+/// Known limit: behind an NLB that preserves client addresses, connections come from the clients'
+/// addresses, which are not in `sources`. Every client is then refused, while the NLB's own health
+/// checks pass.
 package struct ProxyPolicy: Sendable {
   package let mode: ProxyProtocolMode
   /// Nil where no header is expected.
@@ -33,7 +34,6 @@ package struct ProxyPolicy: Sendable {
     return policy
   }
 
-  /// Whether `peer` is refused because a header is required and `peer` is not in `sources`.
   package func refuses(_ peer: SocketAddress) -> Bool {
     !isOff && !skipsHeader && !sources.contains { $0.contains(peer) }
   }

@@ -13,18 +13,20 @@ package protocol ConnectionSink: AnyObject {
 /// Accepts connections for one loop while there are slots for them.
 ///
 /// Loops share each listening socket, and the kernel wakes one of them (EPOLLEXCLUSIVE). If no slot
-/// can be freed, or accept(2) fails, the loop stops polling the listener until one of its
-/// connections closes or a back-off is over. New connections wait in the kernel's backlog.
+/// can be freed, or accept(2) fails, the loop *backs off* (`Mode.paused`): it stops polling the
+/// listener for a short time, or until one of its connections closes. New connections wait in the
+/// kernel's backlog meanwhile.
 ///
 /// SO_REUSEPORT is not used, because it would give each loop its own backlog. Connections would
-/// then wait behind a busy loop, and a drain would lose some.
+/// then wait behind a busy loop, and a stop would lose some.
 package final class Acceptor {
   enum Count: CaseIterable { case limitReached, pause, error }
 
-  /// How long accepting pauses: far less than a client's connect timeout, but enough to avoid a
-  /// busy loop.
+  /// How long the loop stops accepting when it backs off. This is far less than a client's connect
+  /// timeout, but enough to avoid a busy loop.
   private static let backOff: Duration = .milliseconds(100)
-  /// The pause while a loop of the parent group (see `ConnectionSlots`) evicts a connection.
+  /// How long the passthrough port waits for an HTTP worker to evict a connection. That frees a
+  /// slot for a relay, because relays also count against the HTTP ports' connection limit.
   private static let evictionTime: Duration = .milliseconds(10)
   /// The port counts as full once no loop has been able to evict a connection for this long.
   private static let fullTime: Duration = .milliseconds(500)
@@ -44,7 +46,6 @@ package final class Acceptor {
   private let pausesAtLimit: Bool
   private var modes: [Mode]
   private var pausedCount = 0
-  /// The index of the listener that accepted the last connection.
   private var lastServed = 0
   /// When to stop accepting, or to check again whether the listeners can close.
   private var stopTime: MonotonicTime?
@@ -54,8 +55,8 @@ package final class Acceptor {
 
   /// - Parameters:
   ///   - batch: the most connections that it accepts from a listener in one iteration.
-  ///   - pausesAtLimit: whether to pause when no connection can be evicted. Pass false if the next
-  ///     iteration can always evict one.
+  ///   - pausesAtLimit: whether to back off when no connection can be evicted. Pass false if the
+  ///     next iteration can always evict one.
   package init(
     _ group: LoopGroup, control: LoopControl, poller: Poller, batch: Int, pausesAtLimit: Bool = true
   ) throws(SystemError) {
@@ -75,8 +76,8 @@ package final class Acceptor {
     token & tokenMark == 0 ? nil : Int(token & ~tokenMark)
   }
 
-  /// Accepts or evicts on behalf of another loop that has found nothing to evict. Call it after a
-  /// wakeup.
+  /// Helps another loop that has no free slot and nothing to evict: this loop evicts one of its own
+  /// connections instead, and accepts waiting clients. Call it after a wakeup.
   package func relieveSaturation(into sink: any ConnectionSink) {
     for index in modes.indices where group.slots.isSaturated { accept(from: index, into: sink) }
     group.slots.serveEvictionRequest(sink.evict)
@@ -87,13 +88,14 @@ package final class Acceptor {
   package func accept(from index: Int, count: Int? = nil, into sink: any ConnectionSink) {
     let socket = group.sockets[index]
     let slots = group.slots
-    // Ask for the backlog's length first: a failed accept(2) costs ten times as much.
+    // Accept no more connections than the backlog has. Asking for its length costs a tenth of an
+    // accept(2) that finds nothing.
     for _ in 0..<min(count ?? batch, max(1, socket.connectionsWaiting)) {
       guard modes[index] == .polling else { return }
       let hasSlot = slots.tryAcquire()
       if !hasSlot {
-        // Evict only if a connection still waits, since another loop may have accepted it. A
-        // listener that is shut down is readable too, with nothing to accept.
+        // Evict only if a connection still waits, since another loop may have accepted it. Check
+        // `isClosed` too, because a listener that is shut down is readable with nothing to accept.
         guard socket.isReadable, !group.shutdown.isClosed else { break }
         let isParentEvicting = slots.requestEvictionByParent()
         if isParentEvicting {
@@ -105,8 +107,9 @@ package final class Acceptor {
         let hasFreedSlot = slots.tryAcquire()
         guard hasFreedSlot else { return }
       }
-      // A stop waits for the backlog that `ListenerShutdown` has measured. Check this before
-      // accept(2), because a backlog measured after that call does not include this connection.
+      // A stop measures the backlog once, and then counts that many accepted connections. Read the
+      // flag before accept(2): if another loop measures just afterwards, this connection has
+      // already left the backlog, and must not be counted.
       let isInMeasuredBacklog = group.shutdown.hasMeasuredBacklog
       switch socket.accept() {
       case .connection(let accepted, let address):
@@ -148,7 +151,8 @@ package final class Acceptor {
     let waited = group.slots.noteFailedEviction(now: now)
     pause(index, now: now)
     guard waited >= Self.fullTime else { return }
-    // The process cannot see clients that time out in the backlog, so the wait counts as a failure.
+    // Count the long wait as a failed connection. Clients may be timing out in the backlog, where
+    // the process cannot see them.
     outcomes.add(.full)
     let mayLog = limiters.limit.permit(now) != nil
     guard mayLog else { return }
@@ -164,7 +168,7 @@ package final class Acceptor {
     group.slots.beginSaturation()
   }
 
-  /// Frees the connection's slot, and ends all pauses.
+  /// Frees the connection's slot, and ends the back-off of every listener.
   package func connectionClosed() {
     group.slots.release()
     guard pausedCount > 0 else { return }
@@ -173,7 +177,7 @@ package final class Acceptor {
     }
   }
 
-  /// Resumes the listeners whose pause is over, and stops when it is time.
+  /// Resumes the listeners whose back-off is over, and stops accepting once `stopTime` has come.
   package func runTimers(into sink: any ConnectionSink) {
     if let stopTime, stopTime <= sink.now || group.shutdown.isClosed { stop(into: sink) }
     guard pausedCount > 0 else { return }
@@ -247,8 +251,8 @@ package final class Acceptor {
       if case .paused = modes[index] { resume(index, now: sink.now) }
       accept(from: index, count: .max, into: sink)
     }
-    // Every loop keeps accepting until the listeners may close, because a loop can only fill the
-    // slots that it frees itself.
+    // Keep accepting until the listeners may close. At the connection limit, only the loop that
+    // frees a slot may be able to fill it from the backlog.
     guard isForced || shutdown.mayClose(backlog: backlog) else {
       stopTime = sink.now + Self.backOff
       return

@@ -1,8 +1,10 @@
 import Synchronization
 import Sys
 
-/// The connection limit of one `LoopGroup`. With a *parent*, each connection also takes one of the
-/// parent's slots. That is how relays share the limit of the HTTP client ports.
+/// The connection limit of one `LoopGroup`.
+///
+/// Relays have their own limit, and also count against the limit of the HTTP client ports. For
+/// that, the passthrough port's instance has the HTTP ports' instance as its `parent`.
 package final class ConnectionSlots: Sendable {
   private let semaphore: Semaphore
   private let parent: ConnectionSlots?
@@ -34,7 +36,8 @@ package final class ConnectionSlots: Sendable {
     semaphore.release()
   }
 
-  /// Asks the parent's loops to evict a connection, if only the parent's limit has been reached.
+  /// Asks the HTTP workers (the loops of `parent`) to evict a connection, so that a relay can have
+  /// its slot. It asks only if the passthrough port is below its own limit.
   ///
   /// - Returns: whether to wait for the eviction. False if nothing was asked, or if the previous
   ///   request is still pending.
@@ -45,7 +48,8 @@ package final class ConnectionSlots: Sendable {
     return !wasPending
   }
 
-  /// Evicts a connection if `requestEvictionByParent` has asked for that, and no slot is free yet.
+  /// Evicts a connection if the passthrough port has asked for a slot (`requestEvictionByParent`),
+  /// and no slot is free yet.
   ///
   /// - Parameter evict: returns false if this loop has nothing to evict. The request then stays
   ///   pending for other loops.
@@ -56,7 +60,7 @@ package final class ConnectionSlots: Sendable {
     if !hasEvicted { wantsEviction.store(true, ordering: .releasing) }
   }
 
-  /// New connections wait in the kernel's backlog for a slot.
+  /// Whether new connections are waiting in the kernel's backlog for a slot.
   package var isSaturated: Bool { saturated.load(ordering: .acquiring) }
 
   /// Sets `isSaturated` and wakes all loops, so that each tries to evict. The kernel reports a new

@@ -1,17 +1,17 @@
 package import Sys
 
-/// One client's wait for an active node, on an HTTP or passthrough port. It tracks the client's
-/// permit under `--hold-max`, and whether the metrics and the failover report count the wait.
+/// One client's wait for an active node, on an HTTP or passthrough port. A held client takes one of
+/// the `--hold-max` permits.
 ///
-/// Held clients are released together, without pacing, because the redirector cannot know a
-/// leader's capacity. The burst can make a new leader on PostgreSQL storage seal itself. That also
-/// happens behind a plain load balancer, at twice the load. Lowering Vault's `max_parallel`
-/// prevents it.
+/// Known limit: held clients are all released at once, because the redirector cannot know a
+/// leader's capacity. That burst can make a new leader with PostgreSQL storage seal itself, unless
+/// Vault's `max_parallel` is lowered. Behind a plain load balancer, the leader seals itself too,
+/// but only at twice the load.
 package struct Hold {
   /// When the client was first held; nil if it never was.
   package private(set) var since: MonotonicTime?
   private var hasPermit = false
-  /// Whether `beginCounting` has been called.
+  /// Whether the metrics and the failover report count this wait.
   private var isCounted = false
 
   package init() {}
@@ -25,8 +25,8 @@ package struct Hold {
     return hasPermit
   }
 
-  /// Makes the wait count in the metrics and the failover report. Call it unless the target is only
-  /// briefly suspect.
+  /// Makes the wait count in the metrics and the failover report. Callers skip this while the
+  /// target has been suspect for under 50 ms, which is usually jitter.
   ///
   /// - Returns: true on the first call. The caller then counts the hold in its metric.
   package mutating func beginCounting() -> Bool {

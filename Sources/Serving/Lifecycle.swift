@@ -10,15 +10,17 @@ package final class Lifecycle: Sendable {
     /// Health checks fail, and clients are still served. A final drain is part of a shutdown, and
     /// cannot be cancelled.
     case draining(since: MonotonicTime, isFinal: Bool)
-    /// The passthrough port stops. That can take long, so the HTTP ports serve as in a drain.
+    /// The passthrough port is stopping, and waits for its relays. That can take long, so the HTTP
+    /// ports keep serving meanwhile, with failing health checks.
     case finishingRelays(StopSchedule)
-    /// The seconds before the daemon decides on a quick restart. Responses close their connections.
-    /// Health checks pass unless an operator starts a drain, which then cannot be cancelled.
+    /// The three seconds before a quick restart, in which responses close their connections. Health
+    /// checks pass. If an operator starts a drain meanwhile (`drainStart`), they fail, and a final
+    /// drain replaces the quick restart.
     case preparingRestart(until: MonotonicTime, drainStart: MonotonicTime?)
-    /// A quick restart: the client ports stop without a drain, and health checks pass meanwhile. If
-    /// `keepsHolds` is false, all holds end at once.
+    /// A quick restart: the client ports stop without a drain, and health checks pass meanwhile.
+    /// `keepsHolds` is false if this process has no target. Its holds then end at once.
     case restarting(StopSchedule, keepsHolds: Bool)
-    /// The HTTP listeners close too, and open requests are finished.
+    /// All listeners close, and open requests are finished.
     case stopping(StopSchedule)
     case forceClosing
   }
@@ -38,7 +40,7 @@ package final class Lifecycle: Sendable {
   /// Whether load balancers should send new clients elsewhere.
   package var isDraining: Bool { failsHealth.load(ordering: .acquiring) }
 
-  /// Whether a quick restart is being prepared or under way, so that a new process follows at once.
+  /// Whether a quick restart is being prepared or is under way.
   package var isRestarting: Bool { isInQuickRestart.load(ordering: .acquiring) }
 
   /// - Returns: false if asked to end the drain during a shutdown, which cannot be cancelled.

@@ -1,15 +1,13 @@
 import Sys
 import Telemetry
 
-/// Detects a listener on which nearly all connections fail. It looks at the last `window`, or
-/// further back if that is needed to see five connections.
+/// Detects a listener on which nearly all connections fail. It examines the connections of the last
+/// `window`. If those are fewer than five, it includes older ones.
 ///
-/// The problem is critical if at least one connection fails every five seconds
-/// (`ListenerProblem.isCritical`). Below that rate, and on the admin port, it is a warning. It
-/// never fails the health check.
+/// A failing listener is reported as a `ListenerProblem`. It does not fail the health check.
 struct ListenerFailureDetector {
-  /// The period that is examined. It is short enough that an outage, and its end, show within ten
-  /// seconds.
+  /// The shortest period that is examined. With this length, an outage and its end each show within
+  /// ten seconds.
   static let window = Duration.seconds(6)
   static let failuresMin: UInt64 = 5
   /// "Nearly all" is 95 %, so that scanners raise no alarm while real clients are served.
@@ -18,7 +16,7 @@ struct ListenerFailureDetector {
   static let memory = Duration.seconds(60)
 
   private var totals: [Outcome: UInt64] = [:]
-  /// The new outcomes of each `update` that saw any, the newest last.
+  /// The new outcomes that each `update` saw, if any. The newest sample is last.
   private var samples: [(time: MonotonicTime, counts: [Outcome: UInt64])] = []
 
   /// - Parameter new: the counts since the start. Pass them once a second.
@@ -26,8 +24,8 @@ struct ListenerFailureDetector {
   mutating func update(_ new: [Outcome: UInt64], now: MonotonicTime) -> Outcome? {
     var counts = new.merging(totals, uniquingKeysWith: -).filter { $0.value > 0 }
     totals = new
-    // Responses on established connections count as one success per sample. They show that some
-    // clients work, but must not hide that all new connections fail.
+    // Count all responses on kept-alive connections as one success. They show that some clients
+    // work. But counted one by one, they could hide that every new connection fails.
     if counts[.servedAgain] != nil { counts[.served, default: 0] += 1 }
     counts[.servedAgain] = nil
     if let last = samples.last, now - last.time >= Self.memory { samples = [] }

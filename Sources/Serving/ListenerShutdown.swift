@@ -1,8 +1,10 @@
 import Synchronization
 
-/// Decides when the loops close their shared listeners: once every loop is ready, and the
-/// connections that were in the backlog at that moment are accepted. Later arrivals do not count,
-/// or clients that keep connecting could prolong a stop.
+/// Decides when the loops close their shared listeners during a stop.
+///
+/// Closing a listener resets the connections in its backlog. So once every loop is ready to stop,
+/// the backlog is measured, and the listeners close when that many connections have been accepted.
+/// Later arrivals do not count, because clients that keep connecting would prolong the stop.
 package final class ListenerShutdown: Sendable {
   private struct State {
     var loopsNotReady: Int
@@ -22,8 +24,8 @@ package final class ListenerShutdown: Sendable {
 
   var hasMeasuredBacklog: Bool { state.withLock { $0.remaining != nil } }
 
-  /// How many connections were already in the backlog when all loops were ready to stop, but were
-  /// reset because the listeners closed before accepting them.
+  /// How many connections the stop should have accepted from the backlog, but reset by closing the
+  /// listeners.
   package var unaccepted: Int { state.withLock { $0.unaccepted } }
 
   /// Each loop calls this once, when it is ready to stop accepting.

@@ -20,7 +20,8 @@ package final class LoopGroup: Sendable {
     (detector: ListenerFailureDetector(), log: ListenerFailureLog(), problem: ListenerProblem?.none)
   )
 
-  /// - Parameter parent: another group's limit, which each connection also counts against.
+  /// - Parameter parent: a second limit that each connection counts against. The passthrough port
+  ///   passes the limit of the HTTP client ports.
   package init(
     _ name: String, sockets: [ListeningSocket], loops: Int, slots: Int,
     within parent: ConnectionSlots? = nil, lifecycle: Lifecycle, log: Log
@@ -49,7 +50,6 @@ package final class LoopGroup: Sendable {
     }
   }
 
-  /// The error that ended a loop.
   package var error: SystemError? { failure.withLock { $0 } }
   package var hasEnded: Bool { controls.allSatisfy { $0.hasEnded.load(ordering: .acquiring) } }
   package var stuckLoops: Int { stuckCount.load(ordering: .relaxed) }
@@ -127,9 +127,9 @@ package final class LoopControl: Sendable {
 
 /// The HTTP front end or the passthrough port, as the daemon's `Supervisor` sees it.
 package protocol Server: Sendable {
-  /// The first group serves clients.
+  /// The loops of the client ports come first, then any loops of the admin and health ports.
   var groups: [LoopGroup] { get }
-  /// Connections that were in use when the shutdown timeout closed them.
+  /// How many connections were still in use when the shutdown timeout closed them.
   var forceClosedConnections: Int { get }
   var metrics: [MetricFamily] { get }
   func start(ended: Wakeup) throws(SystemError)
@@ -137,6 +137,5 @@ package protocol Server: Sendable {
 }
 
 extension Server {
-  /// The loops that serve clients, as opposed to those of the admin and health ports.
   package var clientLoops: LoopGroup { groups[0] }
 }

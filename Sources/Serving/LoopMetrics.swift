@@ -16,7 +16,7 @@ final class LoopLoad: Sendable {
 
   private let state = Mutex(State())
 
-  /// The ratio of each thread, from 0 to 1, since the last call.
+  /// The busy ratio of each thread since the previous measurement, from 0 to 1.
   func samples(_ threads: [NamedThread]) -> [MetricSample] {
     let used = threads.map { $0.busyTime ?? .zero }
     let ratios = state.withLock { state in
@@ -50,9 +50,12 @@ extension MetricFamily {
 }
 
 extension [LoopGroup] {
-  /// The metrics of these groups. The rejections with reason `limit`, the `accept_` metrics and
-  /// `listen_drops_total` include the passthrough port. The kernel also counts late resets of
-  /// closed connections in `listen_drops_total`, so compare it with its usual rate.
+  /// The metrics of the listeners and their event loops.
+  ///
+  /// - The passthrough port counts too in the `accept_` metrics, in `listen_drops_total`, and in
+  ///   the rejections with reason `limit`.
+  /// - Some rise of `listen_drops_total` is normal, because the kernel also counts resets that
+  ///   arrive after their connection has closed.
   package var metrics: [MetricFamily] {
     let accepts = flatMap(\.controls).map(\.accepts)
     return [

@@ -28,7 +28,7 @@ package struct SlotLists {
     index(slot) < nodes.count ? nodes[index(slot)].list.map(Int.init) : nil
   }
 
-  /// The time with which a listed slot was added.
+  /// The `time` that was last passed to `move` for this slot. The slot must be in a list.
   package func time(of slot: Int) -> MonotonicTime { nodes[index(slot)].time }
 
   package func oldest(_ list: Int) -> Int? { slot(nodes[list].newer) }

@@ -11,11 +11,11 @@ package struct StopSchedule: Equatable, Sendable {
   /// When the passthrough port stops accepting, if its sockets come from systemd. New clients then
   /// wait in the backlog for the next process.
   package let acceptEnd: MonotonicTime
-  /// From this time, a relay closes once its node has responded. All ports begin to stop by then,
-  /// even if relays remain.
+  /// One second before `deadline`, or less with a short timeout. From this time, a relay closes
+  /// once its node has responded. The HTTP ports begin to stop by then, even if relays remain.
   package let lastSecond: MonotonicTime
-  /// From this time, even a short silence closes a relay, so that only requests in flight are
-  /// force-closed.
+  /// Just before `deadline`. From this time, a short silence closes a relay even if its node has
+  /// not responded. So only requests in flight are left to be force-closed.
   package let quietEnd: MonotonicTime
   /// When the remaining connections are force-closed.
   package let deadline: MonotonicTime

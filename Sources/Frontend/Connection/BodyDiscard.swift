@@ -4,8 +4,8 @@ import HTTP1
 enum BodyDiscard {
   case none
   case length(UInt64)
-  /// Content (`--max-body`) and framing (size lines, extensions, trailers) have a limit each.
-  /// Otherwise a client could send far more than `--max-body`, in chunks of one byte.
+  /// The content is limited by `--max-body`. The framing (size lines, extensions, trailers) has its
+  /// own limit, because chunks of one byte have far more framing than content.
   case chunked(ChunkedDecoder, contentLeft: UInt64, framingLeft: UInt64)
 
   enum Result {

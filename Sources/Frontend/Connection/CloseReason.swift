@@ -8,8 +8,10 @@ package enum CloseReason: String, Sendable, CaseIterable {
   case noData = "no_data"
   /// The client closed the connection after its responses, or in the middle of a request.
   case endOfStream = "eof"
-  /// Closed after a response, because the client asked for that or sent `Expect: 100-continue`, the
-  /// connection reached its request limit, or the request's hold expired.
+  /// Closed after a response, for one of these reasons:
+  /// - The client asked for the close, or sent `Expect: 100-continue`.
+  /// - The connection reached its request limit.
+  /// - The request's hold expired.
   case responded = "answered"
   case keepAliveTimeout = "keepalive"
   /// The connection was idle or stalled, and a new one needed its slot.
@@ -24,7 +26,7 @@ package enum CloseReason: String, Sendable, CaseIterable {
   case handshakeTimeout = "handshake_timeout"
   /// The client disconnected while overload kept its handshake waiting.
   case abandonedHandshake = "abandoned_handshake"
-  /// The TLS handshake was evicted from the queue, or was queued for too long.
+  /// The TLS handshake was evicted, while queued or stalled, or it was queued for too long.
   case overload
   case handshakeFailed = "handshake_failed"
   /// The client's certificate was accepted in the handshake, but is no longer trusted.
@@ -59,8 +61,9 @@ package enum CloseReason: String, Sendable, CaseIterable {
     }
   }
 
-  /// The failure to count if a connection ends for this reason before its first response; nil if
-  /// the reason implies no failure. `PeerInfo.failure` takes precedence.
+  /// The failure that the listener counts if a connection ends for this reason before its first
+  /// response; nil if this reason is no failure. If `PeerInfo.failure` is set, that is counted
+  /// instead.
   var outcome: Outcome? {
     switch self {
     case .proxyHeader: .missingProxyHeader

@@ -21,8 +21,9 @@ struct Closer {
 
   /// Closes at once. Sends close_notify if the kernel takes it, and does not wait for a reply.
   func immediately(_ reason: CloseReason) -> Step {
-    // An evicted connection with unsent responses is reset. Check before sending close_notify,
-    // which may stay in the kernel's queue although the client has read every response.
+    // Reset an evicted connection if the kernel still has responses to send. Check that before
+    // sending close_notify, which could itself stay in the kernel's queue and look like an unsent
+    // response.
     if reason == .evicted, !transport.isKernelQueueEmpty { transport.limitOrphan(to: .zero) }
     transport.queueCloseNotify()
     _ = transport.send()
@@ -64,10 +65,11 @@ struct Closer {
     }
   }
 
-  /// Bounds what the kernel keeps for the socket after it is closed.
+  /// Limits how long the kernel keeps sending on the socket after it is closed.
   func prepareClose(_ reason: CloseReason, isBodyFinished: Bool) {
     transport.discardUnsent()
-    // The response may be corked to wait for the rest of the body, which will no longer be read.
+    // Send a response that was delayed (corked) until the end of the request's body. The rest of
+    // that body will not be read now.
     if !isBodyFinished { transport.uncork() }
     if transport.isOrphanLimited || transport.isKernelQueueEmpty { return }
     let isLate = reason == .writeTimeout || reason == .overflow

@@ -21,8 +21,8 @@ import Sys
 /// Any step can leave bytes to send. While some remain, the connection reads nothing, and the
 /// phase's deadline keeps running.
 final class Connection {
-  /// A phase that times out gets this much more time, once, if the worker has not handled all input
-  /// yet, or the client is still reading a response.
+  /// A phase that times out is extended by this much, once. That happens if the worker has not
+  /// handled all input yet, or if the client is still reading a response.
   private static let extraTime: Duration = .seconds(1)
 
   let slot: Int
@@ -75,16 +75,16 @@ final class Connection {
     return transport.unsentBytes > 0 ? interest.subtracting(.read).union(.write) : interest
   }
 
-  /// The phase whose timeout applies. If the PROXY header is optional, a connection that has not
-  /// sent one is timed as if it were waiting for its request.
+  /// The phase whose timeout applies. On the health port, the PROXY header is optional and may
+  /// never come. So the wait for it gets the timeout of a request.
   private var timedPhase: ConnectionPhase {
     let skipsHeader =
       phase == .readingProxyHeader && opening.service.listener.proxyProtocol.skipsHeader
     return skipsHeader ? .readingHead(.due) : phase
   }
 
-  /// When the current phase times out. A stop brings this forward only for a held request, or for a
-  /// connection without a request.
+  /// When the current phase times out. A stop can shorten the timeout of a held request, and of a
+  /// connection on which no request has begun.
   var deadline: MonotonicTime {
     let usual = since + timedPhase.timeout(context.limits.timeouts, hold: exchange.holdTimeout)
     let drain = context.drain
@@ -104,7 +104,8 @@ final class Connection {
   /// count as stalled.
   var hasPendingInput: Bool {
     switch phase {
-    // Input after the last response is discarded, so it is no progress, and it may never end.
+    // A lingering connection only discards its input. If that counted, a client could avoid
+    // eviction by sending without end.
     case .lingering: false
     case .handshaking, .readingHead:
       isInRunQueue || transport.unsentBytes == 0 && transport.checkReadable()
@@ -134,12 +135,11 @@ final class Connection {
     if event.isBroken { return run(handleSocketError()) }
     if event.isReadable { transport.becomeReadable() }
     if event.isHangup { peerFinished() }
-    // Both directions are closed. A held connection does not read, so it must notice that here.
+    // Both directions are closed. Other phases notice that by reading, but a hold does not read.
     if event.isShutDown, phase.isHolding { close(.abandonedHold) }
     if !isInRunQueue { advance() }
   }
 
-  /// Runs one time slice.
   func advance() {
     beginSlice()
     run(.proceed)
@@ -147,7 +147,8 @@ final class Connection {
 
   /// Continues a queued handshake.
   ///
-  /// - Returns: whether this was the expensive step of a full handshake.
+  /// - Returns: whether this step responded to the ClientHello without resuming a session. That is
+  ///   the expensive step, whose duration the worker measures.
   func runHandshakeStep() -> Bool {
     let wasStarted = transport.hasSentServerHello
     let waited = opening.timeInQueue
@@ -203,8 +204,8 @@ final class Connection {
     run(Step(phase: step.phase, action: .yield))
   }
 
-  /// Reads pending input. Then closes the connection if it is idle and its scheduled close is at
-  /// most one timer tick away.
+  /// Called when a stop begins. Reads pending input, and then closes the connection if it is idle
+  /// and the stop has scheduled its close within the next timer tick.
   func beginStop() {
     _ = transport.checkReadable()
     if !isInRunQueue { advance() }
@@ -229,7 +230,8 @@ final class Connection {
     switch phase {
     case .handshaking, .handshakeQueued:
       close(transport.hasReceived || transport.hasUnreadBytes ? .overload : .evicted)
-    // If responses are unsent, count an eviction: the original reason would hide their loss.
+    // Keep the reason for lingering, unless responses are still unsent. Then report an eviction, so
+    // that the metrics show their loss.
     case .lingering(let reason, _): close(transport.hasSentEverything ? reason : .evicted)
     default: run(closer.immediately(.evicted))
     }
@@ -251,7 +253,8 @@ final class Connection {
       if let next = step.phase { enter(next) }
       if phase.isClosed { break }
       let unsent = transport.unsentBytes
-      // `withEnd` makes the kernel hold the bytes until the FIN, so use it only if the FIN is next.
+      // `withEnd` makes the kernel delay the bytes until the FIN, so use it only if the FIN is
+      // next.
       switch transport.send(withEnd: step.action == .proceed && phase.endsOnceSent) {
       case .sent where step.action == .proceed:
         step = runStage()
@@ -318,7 +321,7 @@ final class Connection {
     phase = next
   }
 
-  /// Releases all that the connection holds, and counts its end. This cannot fail.
+  /// Frees the connection's buffers and per-client limits, and counts its end. This cannot fail.
   private func release(_ reason: CloseReason) {
     opening.release(wasQueued: phase == .handshakeQueued && reason != .noData)
     exchange.dropInput()

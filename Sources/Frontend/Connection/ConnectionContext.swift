@@ -80,15 +80,17 @@ final class HTTPService {
 final class PeerInfo {
   /// The connection's number in the log, unique over all workers.
   let id: UInt64
-  /// Identifies the connection within its worker.
+  /// Identifies the connection in its worker's poller events and queues.
   let token: UInt64
   /// The other end of the socket: the client, or a load balancer.
   let address: SocketAddress
-  /// The client that a PROXY header names; nil without one, and for LOCAL and UNKNOWN.
+  /// The client that a PROXY header names; nil without a header, or if its command is LOCAL or
+  /// UNKNOWN.
   var proxiedClient: SocketAddress?
   var vpcEndpointID: String?
   var clientClass = ClientClass.light
-  /// Why the connection failed, if known more exactly than its `CloseReason` says; otherwise nil.
+  /// A more exact cause of failure than the `CloseReason`, such as plain HTTP on a TLS port; nil if
+  /// none is known.
   var failure: Outcome?
 
   init(id: UInt64, token: UInt64, address: SocketAddress) {

@@ -31,7 +31,8 @@ enum ConnectionPhase: Equatable {
     case due
     /// No byte of the next request has arrived, as the last read confirmed.
     case idle
-    /// Part of a request has arrived, or no read has checked yet.
+    /// Part of a request has arrived, or may have: the socket has not been read since the last
+    /// response.
     case begun
   }
 
@@ -74,8 +75,8 @@ extension ConnectionPhase {
   /// The events to wait for while the send buffer is empty.
   var interest: Interest {
     switch self {
-    // An incomplete header is only peeked at, so no read reports the end of the stream. The hangup
-    // event does.
+    // Wait for a hangup too. An incomplete header is only peeked at, and stays in the socket, so no
+    // read would report the end of the stream.
     case .readingProxyHeader: [.read, .hangup]
     case .handshaking, .readingHead, .discardingBody, .lingering: .read
     case .handshakeQueued, .holding(isHalfClosed: false): .hangup
@@ -98,8 +99,8 @@ extension ConnectionPhase {
     }
   }
 
-  /// Whether the clock of this phase keeps running in `next`, so that a client cannot extend a
-  /// deadline by sending a little at a time.
+  /// Whether a change to `next` keeps the start time from which the timeout is measured. If every
+  /// change restarted it, a client could extend a deadline by sending a little at a time.
   func sharesClock(with next: ConnectionPhase) -> Bool {
     switch (self, next) {
     case (.readingHead(.idle), .readingHead(.begun)): false

@@ -5,8 +5,8 @@ import Sys
 
 /// The requests and responses of one connection: its input buffer, parser, body and hold.
 ///
-/// Connections are kept alive by default, although a client can hang on one when a redirector's
-/// host dies. `FrontendLimits.Capacity.requestsPerConnection` explains the trade-off.
+/// Connections are kept alive by default. `FrontendLimits.Capacity.requestsPerConnection` explains
+/// the trade-off.
 struct HTTPExchange {
   /// A client must send this much of a body to count as making progress. Otherwise a few slow
   /// clients could avoid eviction and keep every connection slot.
@@ -93,8 +93,9 @@ struct HTTPExchange {
     }
   }
 
-  /// A connection is idle only once a read has found no further request. Otherwise it could be
-  /// evicted while that request waits in the kernel.
+  /// The state of the next request head after a read has found no more bytes. Only such a read can
+  /// make a connection idle. If it became idle earlier, it could be evicted while a request waits
+  /// in the kernel.
   private func progressAfterRead(
     _ before: ConnectionPhase.HeadProgress
   ) -> ConnectionPhase.HeadProgress {
@@ -162,9 +163,9 @@ struct HTTPExchange {
     requestsLeftInSlice = max(0, requestsLeftInSlice - cost)
     consume(head)
     let next = afterResponse(to: head, keepsAlive: settings.keepsAlive)
-    // Many clients abandon the connection if a response arrives before they have sent the whole
-    // request. So cork the socket while the body arrives, unless that would also delay responses to
-    // earlier requests.
+    // Delay the response (cork the socket) while the body arrives, because many clients abandon the
+    // connection if a response comes before they have sent the whole request. Skip this if it would
+    // also delay responses to earlier requests.
     if case .discardBody = next, !followsBatch { transport.cork() }
     return .enter(.writingResponse(then: next))
   }
@@ -196,17 +197,19 @@ struct HTTPExchange {
     let requestsMax = context.limits.capacity.requestsPerConnection
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
     // Close after an expired hold, so that the client's retry can reach another redirector, which
-    // may know the active node. The cost: if a Classic ELB has dropped all hosts, the client cannot
-    // reconnect until the ELB's health checks pass again.
+    // may know the active node. Known limit: if a Classic ELB finds all redirectors unhealthy, the
+    // client cannot reconnect until a health check passes again.
     if hasHoldExpired { return hasMore(after: head) }
     guard context.drain.closesConnections, !hasMore(after: head) else { return true }
     return !context.drain.closesAfterResponse(
       peer.token, isCongested: context.isCongested, now: context.now)
   }
 
-  /// Whether this request is complete and more input follows it. Such a pipelined request is served
-  /// before the connection closes. A request behind an unfinished body is not served, and its
-  /// client knows that it may send it again (RFC 9112 §9.3.2).
+  /// Whether this request has arrived in full, and more input follows it. That input is a pipelined
+  /// request, which is served before the connection closes.
+  ///
+  /// False if the body is unfinished. A request after that body is then not served, but its client
+  /// may send it again (RFC 9112 §9.3.2).
   private func hasMore(after head: RequestHead) -> Bool {
     var body = BodyDiscard(head.framing, limits: context.limits)
     let rest = input.count - head.headBytes
@@ -292,8 +295,8 @@ struct HTTPExchange {
       context.buffers.faults.report("a held request is incomplete")
       return .close(.internalError)
     }
-    // Check for input, which no event reports during a hold. Closing with unread input would send a
-    // reset.
+    // Find out whether input has arrived, because no event reports it during a hold. If the
+    // response ends the connection, closing with unread input would send a reset.
     _ = transport.checkReadable()
     return respond(to: head, heldSince: since, mayHold: mayHold, followsBatch: false)
   }

@@ -52,7 +52,6 @@ struct HandshakeStage {
 
   // MARK: PROXY header
 
-  /// Reads exactly the header, and no byte after it.
   mutating func readProxyHeader() -> Step {
     guard let parser = service.listener.proxyProtocol.parser else {
       context.buffers.faults.report("a PROXY header is read where none is expected")
@@ -115,8 +114,8 @@ struct HandshakeStage {
   /// - Parameter refusePlainHTTP: responds to a client that does not speak TLS.
   mutating func handshake(refusePlainHTTP: () -> Step) -> Step {
     let isHello = !transport.hasSentServerHello
-    // Under overload, skip the handshake of a client that disconnected in the kernel's backlog. No
-    // event has reported that yet.
+    // Under overload, skip the handshake if the client has already disconnected. Ask the socket: if
+    // the client left while it was in the kernel's backlog, no event has reported that yet.
     if isHello, context.isOverloaded, transport.hasPeerFinished { return abandon() }
     if !transport.hasSession, !beginSession() { return .close(.handshakeFailed) }
     let progress = transport.handshake()
@@ -150,7 +149,6 @@ struct HandshakeStage {
     return .close(wasKeptWaiting ? .abandonedHandshake : .endOfStream)
   }
 
-  /// The close reason after a socket error.
   mutating func reasonWhenBroken() -> CloseReason {
     guard transport.hasSentServerHello else {
       if transport.hasUnreadBytes, wasKeptWaiting { return .abandonedHandshake }
@@ -173,8 +171,8 @@ struct HandshakeStage {
     }
   }
 
-  /// Whether overload may have delayed this handshake until the client gave up. Otherwise the
-  /// client has left without waiting, as scanners do.
+  /// Whether overload may have delayed this handshake until the client gave up. False means that
+  /// the client left without having had to wait, as scanners do.
   private var wasKeptWaiting: Bool {
     context.isOverloaded || timeInQueue > context.limits.timeouts.handshakeDelayTarget
   }

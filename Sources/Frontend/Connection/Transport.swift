@@ -2,8 +2,8 @@ import ProxyProtocol
 import Sys
 import TLS
 
-/// A socket, with or without TLS, and the bytes that are still to be sent. Only the transport knows
-/// whether the connection is encrypted.
+/// A socket, with or without TLS, and the bytes that are still to be sent. Callers read and write
+/// clear text in both cases.
 ///
 /// Everything to be sent (responses, alerts, session tickets, close_notify) is collected in
 /// `unsent`, and leaves in one `send`. With TLS, a response is written to scratch memory and
@@ -16,14 +16,13 @@ final class Transport {
   private let pool: BufferPool
   private var bio: SocketBIO?
   private var session: TLSSession?
-  /// `end` was called. Bytes in `unsent` are still sent, but nothing more may be read or written,
-  /// because no session would decrypt or encrypt it.
+  /// Whether `end` has freed the TLS session, if any. Nothing more may then be read or written,
+  /// because it would bypass TLS. Bytes already in `unsent` are still sent.
   private var hasEnded = false
   /// The descriptor may have bytes to read.
   private(set) var isReadable = false
   /// The last read has found a part of a TLS record. The rest will follow.
   private(set) var isInRecord = false
-  /// `limitOrphan` was called.
   private(set) var isOrphanLimited = false
   private var budget = ReadBudget()
   private var proxyHeader = ProxyHeaderReader()
@@ -71,7 +70,8 @@ final class Transport {
     bio?.setReadBudget(bytes: limits.sliceBytes)
   }
 
-  /// Ends the time slice: unsent bytes move from the borrowed block to the buffer's own memory.
+  /// Ends the time slice, and returns the send buffer's borrowed block to the pool. Any unsent
+  /// bytes move to the buffer's own memory.
   @inline(__always)
   func endSlice() { unsent.returnBlock(spare: 0) }
 
@@ -142,7 +142,6 @@ final class Transport {
     let (result, parsed) = proxyHeader.read(socket, pool, parser)
     switch (result, parsed) {
     case (.wouldBlock, _), (_, .incomplete): isReadable = false
-    // Check whether any bytes follow the header yet.
     case (_, .complete): isReadable = socket.isReadable
     default: break
     }
@@ -156,12 +155,12 @@ final class Transport {
 
   // MARK: Sending
 
-  /// Adds what `body` writes to the send buffer, encrypted where the connection uses TLS. `send`
-  /// sends it.
+  /// Adds what `body` writes to the send buffer, encrypted if the connection uses TLS. `send` sends
+  /// it.
   ///
   /// - Parameter bytes: the most bytes that `body` writes.
-  /// - Returns: nil where the connection must be closed: more bytes would wait to be sent than
-  ///   `unsentBytesMax`, or a fault was reported.
+  /// - Returns: nil if the send buffer would exceed `unsentBytesMax`, or after an internal error.
+  ///   The connection must then be closed.
   @inline(__always)
   func write<Result>(
     atLeast bytes: Int, _ body: (inout OutputSpan<UInt8>) -> Result
@@ -221,8 +220,8 @@ final class Transport {
   /// Adds close_notify to the send buffer. Nothing may be written after it.
   func queueCloseNotify() { session?.closeNotify() }
 
-  /// Adds close_notify and frees the session with all it holds, such as a refused client's
-  /// certificates. What the client still sends can only be discarded.
+  /// Adds close_notify to the send buffer, and frees the TLS session and its memory, such as a
+  /// rejected client's certificates. What the client still sends can only be discarded.
   func end() {
     queueCloseNotify()
     hasEnded = true
@@ -236,8 +235,8 @@ final class Transport {
     bio = nil
   }
 
-  /// Makes the kernel delay sent bytes until `uncork`. On most networks the delay ends by itself
-  /// after about 200 ms.
+  /// Makes the kernel delay a partly filled segment until `uncork`. On most networks the delay ends
+  /// by itself after about 200 ms.
   func cork() { socket.cork() }
   func uncork() { socket.uncork() }
 
@@ -257,7 +256,6 @@ extension Transport {
 
   var hasSession: Bool { bio != nil }
 
-  /// Continues the handshake with the bytes that have arrived.
   func handshake() -> TLSProgress {
     guard isReadable else { return .wantsRead }
     isReadable = false

@@ -3,7 +3,8 @@ import Sys
 
 /// The connections of one worker, by slot and by state.
 final class ConnectionTable {
-  /// Each list is ordered by last progress. A queued handshake is in the `HandshakeQueue` instead.
+  /// Within each list, the connection that has waited longest for progress comes first. A queued
+  /// handshake is in the `HandshakeQueue` instead.
   enum List: Int, CaseIterable {
     case idle
     /// The server has started the TLS handshake, and the client must continue it.
@@ -75,8 +76,9 @@ final class ConnectionTable {
   /// Moves a connection to the list and position that its state calls for.
   ///
   /// - Parameter stalledBefore: a connection without progress since this time goes to the oldest
-  ///   end, where eviction looks first. Otherwise a client that sends its ClientHello byte by byte
-  ///   would keep rejoining the list as the newest.
+  ///   end of its list, where eviction looks first. This catches a client that sends its
+  ///   ClientHello byte by byte. Each byte takes that connection through the handshake queue, and
+  ///   it would otherwise return as the newest.
   func update(_ connection: Connection, stalledBefore: MonotonicTime) {
     let slot = connection.slot
     let time = connection.lastProgress

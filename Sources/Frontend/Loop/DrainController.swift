@@ -3,32 +3,35 @@ import Sys
 
 /// Decides when a worker closes each connection during a drain, a quick restart and a stop.
 ///
-/// A client whose connection is closed reconnects at once, and reaches this redirector again until
-/// the load balancer notices the drain. If every response closed its connection, every request
-/// would cost a TLS handshake. So closes are *paced*: the resulting handshakes take half of the
-/// worker's time. During a stop, the *schedule* gives each open connection a time to close.
+/// A client whose connection is closed reconnects at once, often to this redirector. If every
+/// response closed its connection, every request would cost a TLS handshake. So closes are *paced*:
+/// spaced out so that the new handshakes take half of the worker's time.
 ///
-/// Before a quick restart, responses close their connections at the same pace, so that a client
-/// with a pool reconnects instead of sending its next request into a closed connection. This delays
-/// the restart, and busy clients pay a handshake for each call meanwhile. Connections that remain
-/// are closed while idle, which can race with a new request.
+/// - In a drain, responses close their connections at that pace.
+/// - Before a quick restart, they do the same, so that a client with a pool does not send its next
+///   request into a closed connection. This delays the restart, and costs busy clients handshakes.
+/// - In a stop, which includes that of a quick restart, the *schedule* gives each open connection a
+///   time to close. Closing an idle connection can race with a new request.
 ///
-/// Health checks pass throughout a quick restart. The health port is then closed until the next
-/// process has started, so at most one check fails. A client that stalls in its request can keep
-/// new clients waiting in the socket unit for ten seconds.
+/// Known limits of a quick restart:
+/// - The health port is closed between the two processes, so one health check can fail.
+/// - A client that stalls in its request delays the next process. New clients can then wait in the
+///   socket unit for ten seconds.
 final class DrainController {
   /// How far closes may run ahead of `pace`, so that the first few connections close at once.
   private static let burst: Duration = .milliseconds(100)
-  /// Replaces `burst` in a quick restart. It is larger, because a connection that no response
-  /// closes is soon closed while idle, which can lose a request.
+  /// Replaces `burst` in a quick restart, so that responses close more connections. The stop soon
+  /// closes the remaining connections while they are idle, which can lose a request.
   private static let restartBurst: Duration = .seconds(1)
-  /// The CPU time of a new connection, apart from the response to its ClientHello.
+  /// The CPU time that a new connection costs in addition to `handshakeCost`.
   private static let connectionCost: Duration = .microseconds(250)
-  /// How long connections accepted during a stop stay open after the workers stop accepting, so
-  /// that a response can close the busy ones. New clients wait for the next process meanwhile.
+  /// A connection that was accepted during a stop stays open this long after accepting ends. A busy
+  /// client can then still get a response with `Connection: close`. New clients wait for the next
+  /// process meanwhile.
   private static let lastResponseTime: Duration = .milliseconds(250)
-  /// How long a handshake may wait for its client while new clients wait for the next process. That
-  /// allows for two round trips on a long path, and a retransmission.
+  /// How long a quick restart waits for a client to continue its handshake. It is short, because
+  /// new clients wait for the next process meanwhile. It allows for two round trips on a long path,
+  /// and a retransmission.
   private static let restartHandshakeTime: Duration = .seconds(2)
   /// The cost of a handshake with an RSA-4096 key, assumed until a full handshake is measured.
   private static let worstHandshakeCost: Duration = .milliseconds(5)
@@ -38,19 +41,19 @@ final class DrainController {
   private let hasTLS: Bool
   /// The moving average of a full handshake's duration; nil until one is measured.
   private var handshakeCost: Duration?
-  /// During a drain or a quick restart, each close advances this time by `pace`. Paced closes are
-  /// suspended while this time is more than `burst` (or `restartBurst`) in the future.
+  /// Paces the closes like a leaky bucket. Each paced close advances this time by `pace`. No
+  /// further one is allowed while this time is more than `burst` (or `restartBurst`) ahead.
   private var pacedUntil = MonotonicTime.zero
   /// During a stop: when each connection that was open at its start is closed, by token.
   private var schedule: [UInt64: MonotonicTime] = [:]
   /// A response may close its connection this long before the scheduled time. That is safer than
   /// closing an idle connection, which can race with a new request (RFC 9112 §9.5).
   private var lead = Duration.seconds(1)
-  /// When the last connections in `schedule` are closed. The worker accepts connections until then.
+  /// The latest time in `schedule`. The worker accepts connections until then.
   private(set) var scheduleEnd = MonotonicTime.zero
-  /// During a stop, holds end at this time, which leaves clients time to finish sending a body.
+  /// During a stop, holds end at this time. It is earlier than the stop's deadline, so that a
+  /// client can still finish sending its request's body.
   private(set) var holdsEnd = MonotonicTime(nanoseconds: .max)
-  /// Whether this worker has begun to stop.
   private(set) var isStopping = false
   private var isForceClosing = false
 
@@ -67,8 +70,8 @@ final class DrainController {
   /// meanwhile, so load balancers keep sending new clients here.
   var isRestarting: Bool { state.lifecycle.isRestarting }
 
-  /// Whether responses may close their connections. In a quick restart they do so even though
-  /// health checks pass.
+  /// Whether a drain, a quick restart or a stop is under way, so that responses may close
+  /// connections that would otherwise be kept alive.
   var closesConnections: Bool { isStopping || isDraining || isRestarting }
 
   func noteFullHandshake(cost: Duration) {
@@ -89,8 +92,8 @@ final class DrainController {
   func beginStop(idle: [UInt64], all: [UInt64], now: MonotonicTime, deadline: MonotonicTime) {
     isStopping = true
     let remaining = max(.zero, deadline - now)
-    // The schedule may take half of the remaining time, and closing needs time too. So `lead` gets
-    // at most a quarter.
+    // The schedule may take half of the remaining time, and the last closes come up to `lead` after
+    // it. Limit `lead` to a quarter, so that those closes have time to finish.
     lead = min(lead, remaining / 4)
     holdsEnd = now + max(remaining / 2, remaining - .nanoseconds(timeouts.body.nanoseconds))
     let spread = min(.nanoseconds(timeouts.closeSpread.nanoseconds), remaining / 2)
@@ -98,14 +101,14 @@ final class DrainController {
     scheduleEnd = now + length
     for token in all { schedule[token] = scheduleEnd }
     for (index, token) in idle.enumerated() { schedule[token] = now + length / idle.count * index }
-    // Connections accepted during the stop stay open until `state.schedulesEnd`. Do not extend that
-    // time for a short schedule, so that they do not prolong a short stop.
+    // Publish the end of this schedule, so that all workers keep newly accepted connections open
+    // until then. Skip that for a short schedule, so that those connections do not prolong a quick
+    // stop.
     if length > Self.burst { state.extendSchedules(to: scheduleEnd) }
   }
 
   func endHolds(now: MonotonicTime) { holdsEnd = now }
 
-  /// Called when the shutdown timeout is over.
   func beginForceClose(now: MonotonicTime) {
     isStopping = true
     isForceClosing = true
@@ -118,9 +121,9 @@ final class DrainController {
     schedule[token] ?? max(scheduleEnd, state.schedulesEnd + min(lead, Self.lastResponseTime))
   }
 
-  /// When a quick restart closes a handshake that has waited for its client since `since`. That
-  /// client has sent no request yet. The handshake stays while any worker still accepts, because it
-  /// delays nobody until then.
+  /// When a quick restart gives up on a handshake that has waited for its client since `since`.
+  /// That client has sent no request yet. The handshake stays open while any worker still accepts,
+  /// because until then it does not delay the next process.
   func handshakeEnd(waitingSince since: MonotonicTime) -> MonotonicTime {
     max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }
@@ -133,8 +136,8 @@ final class DrainController {
     if isForceClosing { return true }
     if isStopping {
       if isCloseDue(token, now: now) { return true }
-      // A stop after a drain needs no paced closes, because the busy clients have left. In a quick
-      // restart they are still connected.
+      // The scheduled close is not due yet. Close earlier only in a quick restart, where busy
+      // clients are still connected. Any other stop follows a drain, which moves them away.
       guard isRestarting else { return false }
     }
     let burst = isRestarting ? Self.restartBurst : Self.burst

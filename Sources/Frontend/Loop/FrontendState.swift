@@ -2,7 +2,6 @@ import Serving
 import Synchronization
 import Sys
 
-/// The state that all workers share.
 final class FrontendState: Sendable {
   let lifecycle: Lifecycle
   private let lastConnectionID = Atomic<UInt64>(0)
@@ -16,7 +15,8 @@ final class FrontendState: Sendable {
     lastConnectionID.wrappingAdd(1, ordering: .relaxed).newValue
   }
 
-  /// The latest `DrainController.scheduleEnd` of all workers.
+  /// During a stop, when the last worker stops accepting: the latest `DrainController.scheduleEnd`.
+  /// Workers with a schedule of at most 100 ms are left out.
   var schedulesEnd: MonotonicTime {
     MonotonicTime(nanoseconds: schedulesEndNanoseconds.load(ordering: .relaxed))
   }

@@ -74,7 +74,8 @@ final class Worker: ConnectionSink {
   func iterate(waiting milliseconds: Int32) throws(SystemError) {
     let count = try poller.wait(milliseconds: milliseconds)
     context.beginIteration(at: time.now())
-    // Dequeue before handling events, so that no connection gets two time slices.
+    // Choose the connections to resume before handling events. An event can add a connection to the
+    // run queue, and that connection must not get a second time slice in this iteration.
     let resumed = dequeueRunnable()
     for index in 0..<count { dispatch(poller.event(index)) }
     for token in resumed {
@@ -116,8 +117,9 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Takes the connections to resume in this iteration. Closed connections do not count against the
-  /// budget. Otherwise they could join the queue faster than they leave it.
+  /// Takes up to `resumedConnections` open connections from the run queue. Entries of closed
+  /// connections are dropped without counting. If they counted, they could pile up faster than they
+  /// are removed.
   private func dequeueRunnable() -> [UInt64] {
     var taken = [UInt64]()
     var passed = 0
@@ -135,9 +137,9 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Ends this hold if the worker's half-closed holds exceed a quarter of its share of the hold
-  /// limit. A half-closed client can still read a response, but most such clients have
-  /// disconnected.
+  /// Ends this connection's hold if too many held clients have shut down their sending side. Most
+  /// such clients have disconnected, although some still wait for a response. They may take a
+  /// quarter of this worker's share of the hold limit.
   private func limitHalfClosedHolds(_ token: UInt64) {
     let capacity = context.capacity
     guard connections.count(.heldHalfClosed) > capacity.share(of: capacity.holds.limit / 4) else {
@@ -170,7 +172,8 @@ final class Worker: ConnectionSink {
 
   private func publishCounts() {
     let counts = context.counts
-    // Each response is recorded with the iteration's duration, to save a clock read per request.
+    // Record the iteration's duration as the duration of each response. That saves a clock read per
+    // request.
     let length = time.monotonic().nanoseconds - context.now.nanoseconds
     counts.iterationDurations.add(nanoseconds: length)
     counts.requestDurations.add(nanoseconds: length, times: context.responsesInIteration)
@@ -227,8 +230,8 @@ final class Worker: ConnectionSink {
   private func settle(_ connection: Connection) {
     let wasQueued = handshakes.contains(connection.slot)
     let joinsQueue = connection.phase == .handshakeQueued && !wasQueued
-    // A newly queued handshake keeps its epoll interest, because most handshakes leave the queue in
-    // the same iteration.
+    // Do not update epoll for a newly queued handshake. Most handshakes leave the queue in the same
+    // iteration, and the update would have to be undone.
     if !joinsQueue { register(connection) }
     if wasQueued, connection.phase != .handshakeQueued { handshakes.remove(connection.slot) }
     if case .closed = connection.phase { return remove(connection) }

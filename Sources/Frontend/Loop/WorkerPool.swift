@@ -25,7 +25,6 @@ package final class WorkerPool: Server {
     Int(parts.flatMap(\.counts).map(\.closed).sum(.shutdownTimeout))
   }
 
-  /// The limits of the public listeners.
   package var sharedLimits: SharedLimits {
     let capacity = publicWorkers.capacity
     return SharedLimits(holds: capacity.holds, connectionsPerClient: capacity.connectionsPerClient)

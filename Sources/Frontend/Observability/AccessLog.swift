@@ -24,7 +24,8 @@ struct AccessLog {
     }
     var line = line(status: status, since: start, peer, transport)
     if !locationHost.isEmpty { line.append("location_host", locationHost) }
-    // Values that the client chooses come last, so that they cannot push others out of the line.
+    // A line has a maximum length. Values that the client chooses come last, so that a long one
+    // cannot push other values out.
     line.append("method", text(head.methodRange), clip: 64)
     if let subject = transport.clientSubject { line.append("client_cert", subject, clip: 512) }
     if mode == .withPath {
@@ -33,8 +34,8 @@ struct AccessLog {
     writer.write(line)
   }
 
-  /// Logs a refused request without its method and path. In a malformed request, those could be any
-  /// part of the request.
+  /// Logs a refused request without its method and path. In a malformed request, the parser could
+  /// mistake any bytes for those, such as a header's value.
   func writeRejection(
     status: Int, since start: MonotonicTime, _ peer: PeerInfo, _ transport: Transport
   ) {

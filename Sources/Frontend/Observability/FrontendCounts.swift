@@ -5,7 +5,6 @@ import Telemetry
 
 /// The counters of one worker. `/metrics` shows the sums over all workers.
 final class FrontendCounts: Sendable {
-  /// Events that are counted without a further label.
   enum Event: CaseIterable {
     /// A connection came from an address that may not send a PROXY header.
     case refusedProxySource
@@ -38,7 +37,7 @@ final class FrontendCounts: Sendable {
   let badRequests = Counters<RequestError>()
   /// Responses with 307. They have their own counter because they are by far the most frequent.
   let redirects = Counters<MethodLabel>()
-  /// All other responses, by status.
+  /// Responses with a status in `statuses`, by status.
   let responses: [Int: Counters<MethodLabel>]
   /// Responses with a status that `statuses` does not list.
   let otherResponses = Counters<MethodLabel>()
@@ -51,7 +50,8 @@ final class FrontendCounts: Sendable {
     responses = Dictionary(uniqueKeysWithValues: Self.statuses.map { ($0, Counters()) })
   }
 
-  /// Handshakes that overload has ended, or whose clients disconnected because of it.
+  /// How many handshakes were lost to overload: evicted, timed out in the queue, or given up by
+  /// their clients.
   var shedHandshakes: UInt64 { closed[.overload] + closed[.abandonedHandshake] }
 
   @inline(__always)
@@ -92,7 +92,6 @@ enum MethodLabel: String, CaseIterable {
   var token: String { self == .other ? rawValue : rawValue.uppercased() }
 }
 
-/// Completed handshakes, by TLS version and whether the session was resumed.
 enum HandshakeKind: CaseIterable {
   case fullTLS12, resumedTLS12, fullTLS13, resumedTLS13
 
@@ -115,7 +114,6 @@ enum HandshakeKind: CaseIterable {
   }
 }
 
-/// Accepted PROXY headers, by version and command.
 enum ProxyHeaderKind: CaseIterable {
   case v1Proxy, v1Unknown, v2Proxy, v2Local, v2Unspecified
 

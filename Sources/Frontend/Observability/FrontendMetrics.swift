@@ -23,10 +23,9 @@ extension [FrontendCounts] {
     }
   }
 
-  /// The open connections of a listener's workers, by state.
   func openConnections(of listener: Listener.Name) -> [MetricSample] {
-    // The gauges change during a scrape. Cap each state at what remains, so that the states add up
-    // to the total.
+    // The workers update the gauges while they are read here. Cap each state's count at the rest of
+    // the total, so that the states still add up to the total.
     var rest = map(\.gauges).sum(.connections)
     let states: [(String, FrontendCounts.Gauge?)] = [
       ("handshake", .handshakes), ("idle", .idleConnections), ("held", .heldRequests),
@@ -114,7 +113,8 @@ extension [FrontendCounts] {
     ]
   }
 
-  /// The response counts that are above zero. Those that alerts watch are included even at zero.
+  /// One sample for each status and method that has occurred. The samples that alerts watch are
+  /// included even at zero.
   private var responseSamples: [MetricSample] {
     let statuses = (first?.responses.keys.sorted() ?? []).map { status in
       ("\(status)", compactMap { $0.responses[status] })

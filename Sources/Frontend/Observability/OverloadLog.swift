@@ -3,7 +3,8 @@ import Telemetry
 
 /// Logs the start and the end of each overload of one worker, and nothing in between.
 struct OverloadLog {
-  /// An overload is over after this long without congestion or a shed handshake.
+  /// An overload is over once the handshake queue has not been congested, and no handshake has been
+  /// lost to overload, for this long.
   private static let recoveryTime: Duration = .seconds(10)
 
   private let log: Log
@@ -14,7 +15,7 @@ struct OverloadLog {
     self.log = log
   }
 
-  /// - Parameter shed: how many handshakes the worker has shed since its start.
+  /// - Parameter shed: how many handshakes the worker has lost to overload since its start.
   mutating func update(isCongested: Bool, shed: UInt64, now: MonotonicTime) {
     if isCongested || shed > lastShed {
       if current == nil {

@@ -3,8 +3,9 @@ import Synchronization
 
 /// A client's priority in the `HandshakeQueue`.
 enum ClientClass {
-  /// A light client that has recently fetched the health path. It has priority because a load
-  /// balancer whose checks fail sends all clients to the remaining redirectors.
+  /// A client with a low connection rate that has recently fetched the health path. It has
+  /// priority, because failed checks would make the load balancer send all clients to the other
+  /// redirectors.
   case healthChecker
   case light, heavy
 }
@@ -14,10 +15,10 @@ enum ClientClass {
 /// connections.
 ///
 /// Clients are hashed into a fixed table, so that memory does not depend on their number. `Hasher`
-/// is seeded for each process, so an attacker cannot target another client's bucket.
+/// is seeded for each process, so an attacker cannot choose to share another client's bucket.
 ///
-/// Anyone can pose as a health checker on a client port, so a load balancer should check
-/// `--health-listen` instead.
+/// Known limit: any client can get a health checker's priority by fetching the health path. So a
+/// load balancer should check `--health-listen` instead of a client port.
 final class ClientRate: Sendable {
   /// A light client opens at most two connections a second, after a burst of four.
   private static let interval: Duration = .milliseconds(500)
@@ -36,8 +37,8 @@ final class ClientRate: Sendable {
 
   private let buckets: Mutex<[Bucket]>
 
-  /// - Parameter buckets: with the default and 300 heavy clients, 1 % of light clients share a
-  ///   bucket with a heavy client.
+  /// - Parameter buckets: the size of the table. With the default and 300 heavy clients, 1 % of
+  ///   light clients share a bucket with a heavy client.
   init(buckets: Int = 1 << 15) {
     self.buckets = Mutex(Array(repeating: Bucket(), count: buckets))
   }

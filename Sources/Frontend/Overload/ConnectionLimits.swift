@@ -1,10 +1,10 @@
 import Serving
 import Sys
 
-/// What the workers of one listener have in use, counted against `FrontendLimits.Capacity`.
+/// Enforces `FrontendLimits.Capacity` across all workers of one listener.
 ///
-/// Clients behind one NAT gateway, or in one IPv6 /64, share the limits for each address. That is
-/// why those limits are off by default.
+/// The limits per client are off by default, because all clients behind one NAT gateway, or in one
+/// IPv6 /64, count as one client.
 final class ConnectionLimits: Sendable {
   let slots: ConnectionSlots
   let holds: Semaphore

@@ -2,13 +2,13 @@ import Sys
 
 /// Decides which connection is closed for a new one at the connection limit.
 struct EvictionPolicy {
-  /// Queued handshakes are evicted only after congestion has lasted this long. Shorter congestion
-  /// may be a burst that can be served in full. Go clients give up on a handshake after ten
-  /// seconds, so older handshakes are lost anyway.
+  /// How long the handshake queue must have been congested before handshakes are evicted from it.
+  /// Shorter congestion may be a burst that can be served in full. A handshake that has waited
+  /// longer is lost anyway, because Go clients give up after ten seconds.
   static let congestionMax: Duration = .seconds(10)
 
   enum Decision {
-    /// Shed `HandshakeQueue.leastPromising`.
+    /// Close the queued handshake that is least likely to be served.
     case queuedHandshake
     /// Close the connection that has been idle or stalled for longest.
     case stalledConnection
@@ -19,9 +19,9 @@ struct EvictionPolicy {
   let grace: Duration
 
   /// - Parameters:
-  ///   - congestedFor: nil if the handshake queue is not congested, or has nothing to shed.
-  ///   - stalledFor: the longest time that a connection has made no progress; nil if every
-  ///     connection is queued, held or has input.
+  ///   - congestedFor: nil if the handshake queue is not congested, or has nothing to evict.
+  ///   - stalledFor: the longest time that a connection has made no progress; nil if no connection
+  ///     is waiting for its client.
   func decide(congestedFor: Duration?, stalledFor: Duration?) -> Decision {
     if let congestedFor, congestedFor >= Self.congestionMax { return .queuedHandshake }
     if let stalledFor, stalledFor >= grace { return .stalledConnection }

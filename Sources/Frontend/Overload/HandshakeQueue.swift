@@ -6,20 +6,23 @@ import Sys
 /// A handshake costs up to 5 ms and a request 0.01 ms, so handshakes wait here, unread, while
 /// established connections are served. The connection limit bounds the queue.
 ///
-/// The order is adaptive LIFO (Maurer, "Fail at Scale", ACM Queue 2015): first in, first out until
-/// a ClientHello has waited for the delay target, then newest first until the queue is empty. Under
-/// overload, FIFO would serve only clients that have already timed out. Nothing is dropped, so a
-/// burst that can be served is served whole.
+/// The order is adaptive LIFO (Maurer, "Fail at Scale", ACM Queue 2015):
+/// - Normally the oldest ClientHello goes first.
+/// - Once a ClientHello has waited for `delayTarget`, the queue is *congested*. The newest then
+///   goes first, until the queue is empty.
 ///
-/// Strict arrival order is not the default, because under overload every client would wait for
-/// seconds and health checks would fail, as with nginx and HAProxy.
+/// The queue drops nothing, so a short burst is served in full. Plain FIFO, as in nginx and
+/// HAProxy, is not the default: under overload, every client would wait for seconds or time out,
+/// and health checks would fail.
 struct HandshakeQueue {
-  /// Six handshakes of light clients run for each handshake of a heavy client (see `ClientRate`).
-  /// Heavy clients must not starve: one address may be a NAT gateway or a load balancer.
+  /// Six handshakes of light clients run for each handshake of a heavy client, which is one with a
+  /// high connection rate. Heavy clients must not starve: one address may be a NAT gateway or a
+  /// load balancer.
   static let lightPerHeavy = 6
 
-  /// The lanes of light clients, then those of heavy clients, each in order of priority. A started
-  /// handshake has already cost CPU time, so it comes before a new ClientHello.
+  /// The queue's separate lists: first those of light clients, then those of heavy clients, each in
+  /// order of priority. A started handshake has already cost CPU time, so it comes before a new
+  /// ClientHello.
   private enum Lane: Int, CaseIterable {
     case lightStarted, healthChecker, light, heavyStarted, heavy
   }
