@@ -1,21 +1,22 @@
 import Sys
 
 /// Everything that a relay knows about its traffic: when bytes last moved, who sent them, and
-/// whether the stream is TLS. It cannot see where a request or a response ends.
+/// whether the stream is TLS. A relay cannot see where a request or a response ends.
 ///
-/// So a relay can look quiet during a call, in three cases:
+/// A relay is *quiet* if no request seems to be in progress. A stop may close a quiet relay and
+/// still exit with 0, and a full port may evict it.
+///
+/// Known limit: a busy relay looks quiet during
 /// - a response with silent gaps, such as that of `vault monitor`;
-/// - a slow first request over TLS, after which the node sends a session ticket;
+/// - a slow first request over TLS, if the node sends a session ticket meanwhile;
 /// - a slow request over TLS, sent within `acknowledgementTime` of the previous response.
-///
-/// A stop may close such a relay and still exit with 0, and a full port may evict it.
 struct Activity {
   /// For this long after connecting, a node's TLS bytes do not count as a response. They may be its
   /// handshake, a session ticket or HTTP/2 SETTINGS. The last two can arrive after the client's
   /// first request.
   static let setupTime = Duration.seconds(1)
-  /// If a TLS client sends within this time after the node, the relay still counts as quiet. The
-  /// bytes may be an HTTP/2 acknowledgement, to which the node never responds.
+  /// An HTTP/2 client acknowledges some frames, and the node never responds to that. So if a TLS
+  /// client sends this soon after the node did, the relay does not expect a response.
   static let acknowledgementTime = Duration.milliseconds(250)
 
   let isTLS: Bool
@@ -42,9 +43,8 @@ struct Activity {
     return !isTLS || lastTraffic - connectedAt >= Self.setupTime
   }
 
-  /// The time of the last traffic; nil while the client evidently waits for a response. Silence is
-  /// weaker evidence of a finished call than `hasNodeResponded`, so callers normally wait for
-  /// seconds.
+  /// The time of the last traffic; nil while the client evidently waits for a response. A short
+  /// silence does not prove that a response is complete, so callers normally wait for seconds.
   var quietSince: MonotonicTime? {
     guard let lastNodeTraffic else { return nil }
     if lastSender == .node { return lastTraffic }

@@ -1,19 +1,23 @@
 import Synchronization
 import Sys
 
-/// The kernel memory that all relays together may use beyond their fixed buffers.
+/// The kernel memory that all relays together may use beyond their fixed-size socket buffers.
 ///
-/// Fixed buffers allow about 100 KiB per round trip. To go faster, a `Flow` lets the kernel
-/// autotune its buffers. It first reserves the maxima of `tcp_rmem` and `tcp_wmem` as read at
-/// startup, or 36 MiB if the unit hides `/proc/sys`. With large maxima, few flows fit the budget,
-/// so a few stalled readers can confine all other transfers to their fixed buffers.
+/// Fixed buffers allow about 100 KiB per round trip. To go faster, one direction of a relay lets
+/// the kernel grow (autotune) its buffers. It must first reserve their largest possible size here.
+/// That size is the sum of the maxima of `tcp_rmem` and `tcp_wmem` at startup, or 36 MiB if the
+/// unit hides `/proc/sys`.
+///
+/// Known limit: with large maxima, a few stalled readers can reserve the whole budget. All other
+/// transfers then keep their fixed buffers.
 final class BufferBudget: Sendable {
   /// The sizes to which the kernel may grow the buffers of one direction.
   let autotuningMax: SocketBuffers
   private let limit: Int
   private let charged = Mutex(0)
 
-  /// - Parameter bytes: raised to what one direction needs to autotune.
+  /// - Parameter bytes: the budget. It is raised if necessary, so that at least one direction of
+  ///   one relay can autotune.
   init(bytes: Int, autotuningMax: SocketBuffers) {
     self.autotuningMax = autotuningMax
     limit = max(bytes, autotuningMax.totalBytes)

@@ -1,20 +1,22 @@
 import Sys
 
-/// Decides how large the kernel's buffers for one direction of a relay may get.
+/// Decides how large the kernel's buffers may get for one direction of a relay (a *flow*).
 ///
-/// Full speed on a long path takes megabytes, which the budget can give to only a few flows. So a
-/// flow that is fast or blocked reserves the largest buffers, and the kernel then autotunes them.
-/// The buffers become fixed if the reservation fails, or after a second with little traffic.
+/// Full speed on a long path takes megabytes, and the `BufferBudget` has room for only a few such
+/// flows. So:
+/// - A flow that is fast, or whose send buffer is full, reserves the largest buffer sizes in the
+///   budget. The kernel may then grow (autotune) its buffers.
+/// - The sizes become fixed if the reservation fails, or after a second with little traffic.
 ///
-/// A fixed receive buffer keeps its size, which is charged to the budget: shrinking it below the
-/// advertised window would make the kernel drop segments. Before Linux 5.14, a fixed buffer cannot
-/// autotune again.
+/// A receive buffer never shrinks when it becomes fixed, because the kernel would drop segments
+/// that the advertised window allows. So its size stays charged to the budget. Before Linux 5.14, a
+/// fixed buffer cannot autotune again.
 struct BufferTuning {
   enum Mode { case initial, fixed, autotuned }
 
   static let period = Duration.seconds(1)
-  /// The bytes per period from which a flow counts as fast. A slower flow does not make the kernel
-  /// grow its buffers beyond the budget.
+  /// A flow counts as fast once it moves this many bytes in one `period`. A slower flow does not
+  /// make the kernel grow its buffers beyond the budget.
   static let bulkBytes = 64 << 10
 
   private(set) var mode = Mode.initial
@@ -48,7 +50,8 @@ struct BufferTuning {
     mode = isReserved ? .autotuned : .fixed
   }
 
-  /// Replaces the reservation with a charge for the receive buffer's bytes beyond `fixedBuffers`.
+  /// Updates the budget once the buffers are fixed. It frees the reservation, and charges only the
+  /// part of the receive buffer that exceeds `fixedBuffers`.
   ///
   /// - Parameter receiveBytes: the buffer's size; nil if the kernel may still grow it.
   mutating func charge(receiveBytes: Int?, to budget: BufferBudget) {

@@ -6,26 +6,28 @@ import Sys
 import Telemetry
 
 /// Connects to the active node for one client, and holds the client while no connection is
-/// possible.
+/// possible. If the node is suspect, it connects only once the hold has expired, or if no more
+/// clients can be held.
 ///
-/// It tries the addresses of the `Route`, usually beginning with the one that worked last. A route
-/// lists the addresses at which the node is probed, or else those of the target's name. The IP
-/// address registered in Consul follows. `--allow-target` must permit each address, or the name
-/// that it was resolved from. Our own listeners are left out. A client goes to a suspect node only
-/// once its hold has expired, or if no more clients can be held.
+/// It tries the node's addresses (the `Route`), usually beginning with the one that worked last.
+/// Discovery lists them in this order:
+/// 1. the addresses at which the node is probed, or else those that its host name resolves to;
+/// 2. the IP address registered in Consul.
+///
+/// Discovery leaves out this redirector's own listeners, and any address that `--allow-target`
+/// permits neither directly nor by its host name.
 struct Dialer {
   enum Progress {
     case connecting, held
     case failed(RelayEnd)
   }
 
-  /// The pause between two attempts to connect while the same node stays active.
+  /// The wait between two attempts to connect while the same node stays active.
   static let retryInterval = Duration.milliseconds(100)
 
   private let context: RelayContext
   private(set) var node: RelaySocket?
   private(set) var address: SocketAddress?
-  /// The route that `address` is from.
   private var route: Route?
   /// The addresses of the route that have failed in this attempt.
   private var failed: [SocketAddress] = []
@@ -66,8 +68,8 @@ struct Dialer {
     let last = context.shared.lastGood.withLock { $0 }
     // If discovery has reordered the addresses, start again with the first.
     var lastGood = last?.route == context.routes.route ? last?.address : nil
-    // Loopback stays the last resort, even if it worked last: over loopback, the node would treat
-    // every client as local.
+    // Do not prefer a loopback address just because it worked last. Over loopback, the node would
+    // treat every client as local.
     if lastGood?.isLoopback == true, untried.first?.isLoopback == false { lastGood = nil }
     guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
       let isHeld = wait()
@@ -84,8 +86,8 @@ struct Dialer {
 
   /// Sends the PROXY header once the node has accepted.
   ///
-  /// - Returns: false if the socket is still connecting, as after a poll event of an earlier
-  ///   attempt.
+  /// - Returns: false if the socket is still connecting. The poll event may have been for the
+  ///   socket of an earlier attempt.
   mutating func finish(header: [UInt8]?) throws(SystemError) -> Bool {
     guard let node, try node.socket.hasConnected() else { return false }
     // The new socket's send buffer is empty, so it has room for the whole header.

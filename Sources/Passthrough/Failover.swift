@@ -3,30 +3,32 @@ import Sys
 
 /// Marks a relay whose node is no longer active, and sets the deadline for closing that relay.
 ///
-/// The node's state alone never closes a relay that awaits a response. A stopping Vault looks dead
-/// while it finishes its calls: it closes its listener and blocks its health check. And if the
-/// process really dies, its sockets close anyway.
-///
-/// Connections to an unreachable node get a TCP keepalive probe each second, so they are reset
-/// within 3 s if the host has lost power. Keepalive does not end a call to a frozen process, or a
-/// call that a dead host has not acknowledged. Such a call ends `responseTime` after the election.
-/// Without a successor, only the idle timeout ends a call to a frozen process.
+/// A relay that awaits a response is not closed just because its node looks dead. A stopping Vault
+/// fails its probes, but still finishes its requests. Without a response, the relay stays open
+/// until one of these happens:
+/// - The node's process dies, which closes its sockets.
+/// - TCP keepalive fails. On an unreachable node, this detects a power loss within 3 s. It does not
+///   detect a frozen process, and does not run while sent bytes are unacknowledged.
+/// - Another node has been the target for `responseTime`.
+/// - The idle timeout expires.
 struct Failover: Equatable {
-  /// How long the old node may still respond once it has a successor. If the response to a `seal`
-  /// request were cut off, the client's retry would seal the successor. That can still happen
-  /// behind a proxy that shares one connection between clients, where another client's response can
-  /// be mistaken for the response to `seal`.
+  /// How long the old node may still respond once another node is the target. Closing at once could
+  /// cut off the response to a `seal` request, and the client's retry would seal the new node too.
+  ///
+  /// Known limit: a proxy may share one connection between clients. The relay can then take another
+  /// client's response for the last one, and close before the response to `seal`.
   static let responseTime = Duration.seconds(5)
 
-  /// When the relay closes in any case; nil until there is a successor.
+  /// When the relay closes in any case; nil until another node is the target.
   private(set) var end: MonotonicTime?
 
-  /// Returns nil while the node may still be active: it has no successor, is not known to be
-  /// inactive, and `earlier` is nil. A missing registration or an overdue probe proves nothing.
+  /// Returns nil while the relay's node may still be active. A node that is merely unlisted, or
+  /// whose probe is late, may still be active.
   ///
   /// - Parameters:
-  ///   - state: nil if discovery no longer lists the node.
-  ///   - earlier: the relay's previous `Failover`, whose deadline is kept.
+  ///   - state: the node's state; nil if discovery no longer lists the node.
+  ///   - hasSuccessor: whether clients now go to another node or address.
+  ///   - earlier: the relay's previous `Failover`. It stays in effect, with its deadline.
   init?(state: NodeState?, hasSuccessor: Bool, after earlier: Failover?, now: MonotonicTime) {
     guard earlier != nil || hasSuccessor || Self.isInactive(state) else { return nil }
     end = earlier?.end

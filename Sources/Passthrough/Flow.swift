@@ -2,9 +2,9 @@ import Sys
 
 /// One direction of a relayed connection.
 ///
-/// It has no buffer. It peeks at the source socket, and consumes only the bytes that the
-/// destination has taken. So the kernel provides the backpressure, and no byte stays here between
-/// two calls.
+/// It has no buffer of its own. It peeks at the source socket, sends those bytes, and then consumes
+/// only as many as the destination has taken. The rest stays in the kernel, which provides the
+/// backpressure.
 struct Flow {
   /// The socket that has failed.
   enum Failure { case source, destination }
@@ -59,7 +59,7 @@ struct Flow {
           return nil
         }
         let isSourceEmpty = taken < BufferPool.blockBytes
-        // At the limit, the next iteration ends the stream.
+        // Once `limit` is reached, loop once more, so that the stream is marked as finished.
         if isSourceEmpty, bytes < limit { return nil }
       case (.bytes, .wouldBlock):
         state = .blocked

@@ -9,12 +9,12 @@ package enum NodeTrial {
 }
 
 extension PassthroughSettings {
-  /// Connects, and blocks for a few seconds at most.
+  /// Tests a connection to the node. It blocks for a few seconds at most.
   ///
-  /// If a PROXY header is configured, this sends the header and then a plain HTTP request. A node
-  /// that accepts the header responds in HTTP, even on a TLS port, where Go returns "Client sent an
-  /// HTTP request to an HTTPS server". A node that does not accept the header closes the
-  /// connection, or on a plain port responds with 400.
+  /// If a PROXY header is configured, this sends the header and then a plain HTTP request.
+  /// - A node that accepts the header responds in HTTP. Even a TLS port does, with Go's "Client
+  ///   sent an HTTP request to an HTTPS server".
+  /// - A node that rejects the header closes the connection, or on a plain port responds with 400.
   package func tryNode(at address: SocketAddress, usesTLS: Bool) -> NodeTrial {
     do throws(SystemError) {
       let poller = try Poller()

@@ -8,8 +8,9 @@ struct Opening {
 
   let isTLS: Bool
   let proxySignature: ProxySignature
-  /// A hash of the first bytes, which reveals a connection that loops back to this port. Nil for
-  /// plain HTTP, where unrelated clients begin with the same bytes.
+  /// A hash of the first bytes of a TLS connection. These include random bytes, so many connections
+  /// with the same hash reveal a loop back to this port. Nil for plain HTTP, where unrelated
+  /// clients begin with the same bytes.
   let fingerprint: Int?
 
   init(_ bytes: Span<UInt8>) {

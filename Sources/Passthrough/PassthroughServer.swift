@@ -33,7 +33,7 @@ package final class PassthroughServer: Server {
     }
   }
 
-  /// For `start`, or for a simulation that runs the loop itself.
+  /// Creates one event loop. `start` runs it on a thread, and a simulation runs it step by step.
   package func makeLoop(_ index: Int, time: TimeSource) throws(SystemError) -> RelayLoop {
     try RelayLoop(clientLoops, index: index, shared, counts: counts[index], time: time)
   }
@@ -50,7 +50,8 @@ package final class PassthroughServer: Server {
   }
 
   package var forceClosedConnections: Int { Int(counts.map(\.closed).sum(.shutdownTimeout)) }
-  /// Relays that a stop has closed as quiet. A slow response may have been among them.
+  /// How many relays a stop has closed because they were silent. Some may have been waiting for a
+  /// slow response.
   package var quietConnectionsClosed: Int { Int(counts.map(\.closed).sum(.shutdown)) }
   package var metrics: [MetricFamily] { counts.families }
 

@@ -5,7 +5,8 @@ import Sys
 package struct PassthroughSettings: Sendable {
   /// What the kernel may buffer for each of a connection's two sockets, unless it is autotuning.
   static let fixedBuffers = SocketBuffers(sendBytes: 128 << 10, receiveBytes: 128 << 10)
-  /// What each connection adds to the `BufferBudget`.
+  /// Each permitted connection adds this much to the `BufferBudget`, the memory that all relays
+  /// share for larger buffers.
   private static let sharedBytes = 256 << 10
   /// The memory budget of one connection, with its objects and the kernel's sockets.
   package static let connectionBytes =
@@ -25,7 +26,6 @@ package struct PassthroughSettings: Sendable {
   package var lingerTimeout = Duration.seconds(10)
   package var logsConnections = false
   package private(set) var connectionsMax = 1
-  /// The size of the `BufferBudget`.
   private(set) var bufferBudgetBytes = 0
 
   package init() {}

@@ -7,8 +7,9 @@ import Sys
 /// One client's connection, and its connection to the node. A relay does not update the poller or
 /// the timers itself. `RelayLoop` does that, from `interest(of:)` and `deadline`.
 ///
-/// A relay is a *duplicate* while too many others with the same first bytes await a response; see
-/// `RelayState.awaitingResponse`. It is *retired* when a failover or a stop ends it.
+/// A relay waits as a *duplicate* while too many others with the same first bytes await a response.
+/// That suggests that the node's address loops back to this port. A relay is *retired* when a
+/// failover or a stop ends it.
 ///
 /// | phase | ends with | at its deadline |
 /// |---|---|---|
@@ -51,14 +52,15 @@ final class Relay {
   private var streams: Streams?
   private var retirement = Retirement()
   private var isTLS = false
-  /// How many of the client's first bytes have arrived, while they might still be a PROXY header.
+  /// How many bytes have arrived so far, if they are too few to tell whether they begin a PROXY
+  /// header.
   private var undecidedBytes = 0
   /// The start of the phase.
   private var since: MonotonicTime
   /// The node, as discovery lists it.
   private var target: RedirectTarget?
-  /// The relay's key in `RelayState.awaitingResponse`; nil for plain HTTP, and once the node
-  /// responds or the relay is held.
+  /// The hash of the client's first bytes, which `RelayState.awaitingResponse` counts to detect
+  /// loops. Nil for plain HTTP, and once the node responds or the relay is held.
   private var fingerprint: Int?
   private var hasClientPermit = false
 
@@ -270,9 +272,11 @@ final class Relay {
     close(.proxyHeader)
   }
 
-  /// Waits until more than `count` bytes have arrived. Polling is level-triggered, so the low-water
-  /// mark keeps the unread bytes from waking the loop. A wakeup without a new byte closes the
-  /// relay: the stream has ended, or has TCP urgent data, which a peek cannot read past.
+  /// Waits for more than `count` bytes, because these are too few to rule out a PROXY header.
+  ///
+  /// The bytes were only peeked at, so they would wake the loop again and again. Raising the
+  /// low-water mark prevents that. If the loop wakes without a new byte anyway, the relay closes.
+  /// The stream has then ended, or has TCP urgent data, which a peek cannot read past.
   private func waitForMoreBytes(than count: Int) {
     guard count > undecidedBytes else { return close(.proxyHeader) }
     undecidedBytes = count
@@ -377,8 +381,8 @@ final class Relay {
     let state = target.flatMap { routes.states[$0.authority] }
     let failover = Failover(
       state: state, hasSuccessor: hasSuccessor, after: retirement.failover, now: context.now)
-    // Use TCP keepalive on an unreachable node. A dead host fails it, but a Vault that is finishing
-    // its calls does not.
+    // If the node is unreachable, send TCP keepalives each second. They end the connection to a
+    // dead host, but not to a stopping Vault that is still finishing its requests.
     node?.keepalive = state == .unreachable ? .fast : .usual
     guard failover != retirement.failover else { return }
     retirement.failover = failover
@@ -391,7 +395,8 @@ final class Relay {
   }
 
   private func retireIfDue() {
-    // Relay first: bytes that have just arrived mean that the relay is not quiet after all.
+    // Forward pending bytes first. If any have just arrived, the relay may no longer be due to
+    // close.
     pump(from: .node)
     pump(from: .client)
     guard phase == .relaying, let retirementTime, retirementTime <= context.now else { return }

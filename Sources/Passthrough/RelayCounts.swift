@@ -18,7 +18,8 @@ enum RelayEnd: String, CaseIterable, Sendable {
   /// The node's address seems to lead back to this port.
   case loop
   case idleTimeout = "idle_timeout"
-  /// `--hold` has passed without an active node, or with one that accepts no connection.
+  /// `--hold` has expired without an active node. With `connectFailed`, there was an active node,
+  /// but it accepted no connection.
   case noActiveNode = "no_active_node"
   case connectFailed = "connect_failed"
   /// The client hung up while it waited for a node.

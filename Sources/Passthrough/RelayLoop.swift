@@ -41,7 +41,6 @@ package final class RelayLoop: ConnectionSink {
 
   package var now: MonotonicTime { context.now }
 
-  /// Whether the loop has stopped accepting, and its last relay is closed.
   package var isFinished: Bool { acceptor.isStopped && relays.count == freeSlots.count }
 
   func run() throws(SystemError) {
@@ -98,16 +97,16 @@ package final class RelayLoop: ConnectionSink {
   private func beginStop(_ schedule: StopSchedule) {
     guard context.stop == nil else { return }
     context.stop = schedule
-    // systemd's socket keeps new clients waiting for the next process, so accepting can end early.
-    // With this process's own socket they would be refused, so keep accepting until the stop's last
-    // second.
+    // If systemd owns the sockets, new clients can wait in the backlog for the next process, so
+    // accepting ends early. A socket of our own closes when accepting ends, and new clients are
+    // refused. So then keep accepting until the stop's last second.
     let keepsBacklog = group.sockets.allSatisfy(\.isSocketActivated)
     acceptor.stop(at: keepsBacklog ? schedule.acceptEnd : schedule.lastSecond)
     for slot in relays.indices { with(slot) { $0.beginStop() } }
   }
 
-  /// Stops accepting once no relay is open. Stopping sooner would make new clients wait in the
-  /// backlog for nothing, since the next process cannot start while a relay is open.
+  /// During a stop, stops accepting once no relay is open. Until then this process cannot exit, so
+  /// it may as well serve new clients rather than leave them waiting in the backlog.
   private func stopAcceptingIfDrained() {
     let shared = context.shared
     if !shared.hasDrained.load(ordering: .acquiring) {

@@ -9,13 +9,13 @@ final class RelayState: Sendable {
   let cell: ActiveNodeCell
   let limits: SharedLimits
   let bufferBudget: BufferBudget
-  /// Limits how many connections with the same `Opening.fingerprint` may await the node's first
-  /// byte. If the node's address leads back to this port, one client causes an endless chain of
-  /// such connections, and this limit ends the chain.
+  /// Breaks connection loops. If the node's address leads back to this port, one client causes an
+  /// endless chain of connections that all begin with the same bytes. So this limits how many
+  /// connections with the same first bytes (`Opening.fingerprint`) may await a response.
   ///
-  /// Plain HTTP has no fingerprint, so only the connection limit bounds its chain. If we send a
-  /// PROXY header, the first connection that returns is refused, unless it comes from an address in
-  /// `--proxy-protocol-from`.
+  /// Plain HTTP has no fingerprint, so only the connection limit ends its chain. But if relays send
+  /// a PROXY header, this port normally refuses the first connection that comes back with it. The
+  /// exception is a connection from an address in `--proxy-protocol-from`.
   let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
   let lastGood = Mutex<(address: SocketAddress, route: Route?)?>(nil)

@@ -3,8 +3,9 @@ import Sys
 
 /// Decides when a failover or a stop closes a relay that neither side has closed.
 ///
-/// A drain closes nothing. A stop waits for the open relays, and keeps serving redirects meanwhile.
-/// A client that polls over one connection makes the stop last almost until the deadline.
+/// A drain closes nothing. A stop waits up to `--shutdown-timeout` for the open relays, and keeps
+/// serving redirects meanwhile. If a client keeps sending requests over one connection, the stop
+/// lasts almost until that deadline.
 ///
 /// | when, with the default timeout of 20 s | what happens |
 /// |---|---|
@@ -19,13 +20,14 @@ struct Retirement {
   /// The silence after which a response is taken to be complete.
   private var pause = Self.shortestPause
 
-  /// The lower bound of `pause`. A node often sends one response in several writes.
+  /// The lower bound of `pause`. It is not zero, because a node often sends one response in several
+  /// writes.
   private static let shortestPause = Duration.milliseconds(50)
 
   var isPending: Bool { failover != nil || stop != nil }
 
-  /// Lengthens `pause`, because a large response stalls for a round trip after each congestion
-  /// window.
+  /// Adds two round trips to the silence that ends a response. A large response stalls for a round
+  /// trip after each congestion window, and must not look complete then.
   mutating func setRoundTripTime(_ roundTripTime: Duration) {
     pause = Self.shortestPause + roundTripTime * 2
   }
@@ -40,7 +42,8 @@ struct Retirement {
 
   /// When to close the relay; nil if no close is due unless more traffic comes.
   ///
-  /// - Parameter isBlocked: bytes wait for a slow reader, so the silence means nothing.
+  /// - Parameter isBlocked: whether bytes wait for a slow reader. Silence then does not mean that
+  ///   the response is complete.
   func closeTime(_ activity: Activity, isBlocked: Bool) -> MonotonicTime? {
     guard isPending, !isBlocked, let quietSince = activity.quietSince else { return failover?.end }
     let nextPause = quietSince + pause

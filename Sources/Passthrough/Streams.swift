@@ -21,7 +21,7 @@ final class Streams {
   private(set) var activity: Activity
   /// The node has closed first, and without sending a byte.
   private(set) var isRejectedByNode = false
-  /// When to pass on the client's FIN, which has been delayed.
+  /// When to pass the client's FIN on to the node; nil unless `handleClientFIN` has delayed it.
   private var delayedFIN: MonotonicTime?
   private let client: RelaySocket
   private let node: RelaySocket
@@ -57,8 +57,8 @@ final class Streams {
     if outgoing == .reading { interest.insert(.read) }
     if incoming == .blocked { interest.insert(.write) }
     if withholdsRequests { interest.remove(side == .client ? .read : .write) }
-    // epoll reports a reset even without any interest. But it also keeps reporting a socket that is
-    // shut down both ways, so such a socket must leave the poller.
+    // Normally keep the socket in the poller, since epoll reports a reset even with no interest.
+    // But remove a socket that may be shut down both ways, or epoll would report it endlessly.
     return interest.isEmpty && incoming == .finished ? nil : interest
   }
 
@@ -72,8 +72,9 @@ final class Streams {
   func pump(from side: Relay.Side, isBroken: Bool) -> End? {
     let (failure, hasEnded) = transfer(from: side, isBroken: isBroken)
     if isBroken || failure == .source {
-      // A client that has closed its socket answers the node's close_notify with a reset. So if the
-      // client has already sent its FIN (`delayedFIN`), the reset counts as an orderly end.
+      // A reset from the client is an orderly end while its FIN is being delayed (`delayedFIN`).
+      // The client has already closed its socket, so its kernel answers the node's TLS close_notify
+      // with a reset.
       guard side == .client, delayedFIN != nil else { return .reset(by: side) }
       node.socket.resetOnClose()
       return .orderly
@@ -91,13 +92,14 @@ final class Streams {
     return nil
   }
 
-  /// Passes the client's FIN on, but tries not to close before the node. Sending the first FIN
-  /// would keep a local port in TIME_WAIT for a minute, and a client that connects for each request
-  /// would use up the ports.
+  /// Handles the client's FIN, and tries to let the node close first. The side that sends the first
+  /// FIN keeps its port in TIME_WAIT for a minute. So a client that connects for each request could
+  /// use up this host's ports. The first rule that applies decides:
   ///
-  /// If the node has sent last and nothing is in transit, the node gets a reset, which loses any
-  /// rest of the response. Otherwise, if the node has sent anything over TLS, the FIN is delayed so
-  /// that the node can close first. In all other cases the FIN is sent at once.
+  /// 1. If the node has sent last and nothing is in transit, reset the node's connection. Any rest
+  ///    of the response is lost.
+  /// 2. If the node has sent anything over TLS, delay the FIN.
+  /// 3. Otherwise, pass the FIN on at once.
   private func handleClientFIN() -> End? {
     let isDrained = !isBlocked && node.socket.unreadBytes == 0 && node.socket.isFlushed
     if activity.lastSender == .node, isDrained {
@@ -105,7 +107,7 @@ final class Streams {
       return .orderly
     }
     if activity.isTLS, toClient.bytes > 0 {
-      // The last bytes were probably close_notify, which makes the node close first.
+      // The client's last bytes were probably a TLS close_notify, which makes the node close first.
       delayedFIN = context.now + Self.closeNotifyTime
     } else {
       node.socket.shutdownWriting()
@@ -170,9 +172,11 @@ final class Streams {
     return interest
   }
 
-  /// Sends the remaining bytes to the client, and discards the client's input. Returns nil until
-  /// the kernel has sent those bytes, or has taken them and the client has ended its input. If
-  /// input arrived after a close, the kernel would drop the unsent bytes.
+  /// Sends the remaining bytes to the client, and discards the client's input.
+  ///
+  /// Returns nil while closing could lose bytes: if input arrives after a close, the kernel drops
+  /// what it has not sent. So closing is safe once everything is written, and either the kernel has
+  /// sent it all or the client has ended its input.
   func flush() -> End? {
     let (failure, hasEnded) = transfer(from: .node, isBroken: false)
     if let failure { return .reset(by: failure == .source ? .node : .client) }

@@ -1,10 +1,11 @@
-/// Collects reports of broken invariants. By design, no peer can break one. If it happens anyway,
-/// only one connection closes, and the process goes on.
+/// Collects reports of broken invariants (*faults*), so that a bug closes one connection instead of
+/// ending the process. By design, no peer can cause a fault.
 ///
-/// Each worker has one of these, confined to its thread. Code that finds a broken invariant reports
-/// it and continues in the safest way. After each connection's time slice, the worker takes the
-/// report, closes that connection, and counts and logs the fault. In debug builds and in the
-/// simulation (`SIMULATOR`), a report traps, so that the cause is found in place.
+/// Each worker has one of these, confined to its thread. Code that finds a fault reports it, and
+/// continues in the safest way. The worker looks for a report each time it has handled a
+/// connection. It then closes that connection, and counts and logs the fault.
+///
+/// In debug builds and in the simulation (`SIMULATOR`), a report traps instead.
 package final class Faults {
   package static var trapsByDefault: Bool {
     #if DEBUG || SIMULATOR

@@ -1,4 +1,4 @@
-/// Three ASCII dots, because `sanitized` would replace an ellipsis character.
+/// Marks truncated text. It is not the character `…`, which `sanitized` would turn into `?`.
 private let dots = "..."
 
 extension String {

@@ -4,7 +4,7 @@ import Glibc
 package struct SystemError: Error, Hashable, CustomStringConvertible {
   /// The errno; never 0.
   package let code: Int32
-  /// The name of the call, as in section 2 of the manual.
+  /// The name of the system call, such as `bind`.
   package let call: String
 
   package init(_ call: String, code: Int32) {

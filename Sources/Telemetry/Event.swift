@@ -1,6 +1,6 @@
-/// The `event` key of a log line. Operators alert on it and tests wait for it, so a released name
-/// changes only with an upgrade step, while messages may change freely. The manual describes each
-/// event.
+/// The `event` key of a log line. Operators alert on these names, and tests wait for them. So
+/// renaming a released event needs a step in the upgrade instructions, while messages may change
+/// freely. The manual describes each event.
 package enum Event: String, CaseIterable, Sendable {
   // Process
   case starting
@@ -69,8 +69,9 @@ package enum Event: String, CaseIterable, Sendable {
   case pauseStarted = "pause_started"
   case pauseExpired = "pause_expired"
   case failoverCompleted = "failover_completed"
-  /// Requests go to the last target, `node`, instead of getting 503. That node may be active beyond
-  /// a partition, or dead. `failover_completed` does not count these requests as `refused`.
+  /// There is no target, and requests go to the previous target (`node`) instead of getting 503.
+  /// That node may be dead, or still active beyond a network partition. `failover_completed` does
+  /// not count these requests as `refused`.
   case fallbackStarted = "fallback_started"
   /// There is no target. Logged at startup, and for each new `reason`.
   case noActiveNode = "no_active_node"
@@ -85,8 +86,8 @@ package enum Event: String, CaseIterable, Sendable {
   case clusterChanged = "cluster_changed"
   case nodeStateChanged = "node_state_changed"
   case nodeUnusable = "node_unusable"
-  /// Logged once when a certificate expires soon, and once when that becomes critical. `node` is
-  /// the first node that has the certificate.
+  /// A node's certificate expires soon. Logged once, and once more when the expiry becomes
+  /// critical. If nodes share the certificate, `node` names the first.
   case nodeCertificateExpiring = "node_certificate_expiring"
   case targetRefused = "target_refused"
   case discoveryFailed = "discovery_failed"

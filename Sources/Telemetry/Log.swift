@@ -6,7 +6,6 @@ package struct Log: Sendable {
   package typealias Message = Logger.Message
   package typealias Metadata = Logger.Metadata
 
-  /// The metadata key under which a handler finds the event.
   package static let eventKey = "event"
 
   private var logger: Logger
@@ -15,7 +14,6 @@ package struct Log: Sendable {
     logger = Logger(label: "vault-redirector") { _ in handler }
   }
 
-  /// A log that writes lines of `level` and above, in the writer's format.
   package static func lines(_ writer: LogWriter, level: Level) -> Log {
     Log(handler: LineHandler(writer: writer, level: level))
   }
@@ -77,11 +75,10 @@ package struct LineHandler: LogHandler {
     set { metadata[key] = newValue }
   }
 
-  /// Writes one line, with its metadata sorted by key.
   package func log(event: LogEvent) {
     guard writer.isEnabled else { return }
     var merged = metadata.merging(event.metadata ?? [:]) { $1 }
-    // Only `Log` uses this handler, and `Log` always sets the event key.
+    // This guard drops no line: only `Log` uses this handler, and `Log` always sets the event key.
     let name = merged.removeValue(forKey: Log.eventKey)
     guard let name, let kind = Event(rawValue: "\(name)") else { return }
     var line = LogLine(writer.format, level: event.level, kind, message: "\(event.message)")

@@ -7,8 +7,7 @@ package import Sys
 /// neither the workers nor the end of the process.
 ///
 /// Lines wait for that thread in a bounded queue. A line is dropped and counted if the queue is
-/// full or the write fails. As soon as writes succeed again, a line at the gap reports how many
-/// were dropped.
+/// full or the write fails. When writes succeed again, a warning says how many lines are missing.
 package final class LogWriter: Sendable {
   package static let linesMax = 4096
   /// What each line begins with.
@@ -64,7 +63,6 @@ package final class LogWriter: Sendable {
     set { enabled.store(newValue, ordering: .relaxed) }
   }
 
-  /// Lines dropped because the queue was full or the write failed.
   package var droppedLines: UInt64 { dropped.load(ordering: .relaxed) }
 
   /// Starts the writer thread, which also writes the lines that are already queued.
@@ -118,7 +116,8 @@ package final class LogWriter: Sendable {
       unreported += lines.count - written + overflow
       if written < lines.count {
         dropped.add(UInt64(lines.count - written), ordering: .relaxed)
-        // After `stop`, the thread waits for the descriptor only once, however many lines are left.
+        // If `stop` was called, drop all remaining lines too. Waiting for each would delay the
+        // exit.
         hasGivenUp = queue.withLock { $0.stopTimeout != nil }
       } else if !hasGivenUp {
         reportDropped(&unreported, after: &isTorn)
@@ -196,7 +195,6 @@ package final class LogWriter: Sendable {
     }
   }
 
-  /// The line with its priority or timestamp, and its newline.
   private func framed(_ line: LogLine) -> [UInt8] {
     var bytes = style == .journal ? Array("<\(line.level.syslogPriority)>".utf8) : []
     switch line.format {

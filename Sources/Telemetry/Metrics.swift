@@ -7,13 +7,13 @@ package final class MetricsRegistry: Sendable {
 
   package init() {}
 
-  /// The collector runs on the thread that serves the scrape, so it may only read atomics and state
-  /// that is locked briefly.
+  /// Adds a collector. It runs on the thread that serves the scrape, and must not block that
+  /// thread. So it may only read atomics, and state that is locked briefly.
   package func register(_ collector: @escaping @Sendable () -> [MetricFamily]) {
     collectors.withLock { $0.append(collector) }
   }
 
-  /// Samples of the same family from several collectors are merged.
+  /// Runs the collectors, and formats their metrics. Families with the same name are merged.
   package func render(as format: MetricsFormat = .prometheus) -> [UInt8] {
     var families: [MetricFamily] = []
     var indices: [String: Int] = [:]

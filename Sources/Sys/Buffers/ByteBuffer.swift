@@ -3,16 +3,17 @@ import Glibc
 /// A queue of bytes for one connection: received bytes that are not processed yet, or bytes that
 /// are not sent yet. Confined to its worker's thread.
 ///
-/// The buffer has memory only while it holds bytes, so an idle connection uses none. During a time
-/// slice (the connection's share of one loop iteration), the buffer usually borrows a block from
-/// the worker's pool. When the slice ends, any bytes left in the block move to an allocation of
-/// their size, plus 2 KiB for a receive buffer. A block that holds bytes belongs to one connection.
+/// The buffer has memory only while it holds bytes, so an idle connection uses none.
+/// - While the worker handles the connection (a *time slice*), the buffer usually borrows a block
+///   from the worker's pool. No other connection uses that block meanwhile.
+/// - When the slice ends, any bytes left in the block move to an allocation of their size, plus 2
+///   KiB for a receive buffer.
 ///
-/// This class checks by itself (`isBorrowed`) that its bytes do not change while they are in use,
-/// because release builds do not have Swift's exclusivity checks.
+/// Release builds lack Swift's exclusivity checks. So `isBorrowed` checks that the bytes are not
+/// moved or freed while a closure uses them.
 ///
-/// Functions that take a closure are `@inlinable`, or other modules would call them unspecialized.
-/// Inlinable code cannot see private properties, hence the `begin…` and `end…` functions.
+/// Functions that take a closure are `@inlinable`, so that other modules can specialize them.
+/// Inlinable code cannot see private properties, so it calls the `begin…` and `end…` functions.
 @safe @usableFromInline
 package final class ByteBuffer {
   private let pool: BufferPool
@@ -87,8 +88,8 @@ package final class ByteBuffer {
     release()
   }
 
-  /// Lets `body` append bytes. `body` must not remove any of them again, because only the bytes
-  /// that remain are cleared later.
+  /// Lets `body` append bytes. `body` must not remove bytes that it has appended: the buffer would
+  /// not know that they were written, and would never wipe them.
   ///
   /// - Parameter bytes: the minimum free space that `body` gets.
   /// - Returns: nil, with nothing appended, if the buffer would hold more than `bytesMax`.

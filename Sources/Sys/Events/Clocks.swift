@@ -50,7 +50,7 @@ package struct Timeout: Comparable, Hashable, Sendable {
     nanoseconds = duration.wholeNanoseconds
   }
 
-  /// At most 292 years.
+  /// - Parameter seconds: at most 292 years.
   package init(seconds: Int64) {
     self.init(.seconds(seconds))
   }
@@ -67,7 +67,7 @@ package struct Timeout: Comparable, Hashable, Sendable {
 }
 
 extension Duration {
-  /// At most 292 years.
+  /// The duration must be at most 292 years, or the result overflows.
   package var wholeNanoseconds: Int64 {
     // Up to 9 seconds, the attoseconds fit in 64 bits, which avoids a 128-bit division.
     if let short = Int64(exactly: attoseconds) { return short / 1_000_000_000 }

@@ -5,8 +5,8 @@
 /// grown to the largest slot. A deadline fires in the tick after it is due: up to
 /// `tickMilliseconds` late, never early.
 package final class DeadlineQueue {
-  /// The wheel's resolution. The flags for a connection's timeouts default to 1 s or more, and
-  /// accept no less than 50 ms.
+  /// The wheel's resolution. It is finer than any connection timeout that a flag can set: those
+  /// default to 1 s or more, and are at least 50 ms.
   package static let tickMilliseconds: Int64 = 32
   private static let bucketCount = 1024
   private static let nothing: Int32 = -1
@@ -64,14 +64,13 @@ package final class DeadlineQueue {
     setCount -= 1
   }
 
-  /// Removes all deadlines that are due, and appends their slots to `due`.
   package func expire(now: MonotonicTime, into due: inout [Int]) {
     let target = Self.tick(of: now)
     if count == 0 {
       currentTick = max(currentTick, target)
       return
     }
-    // After a long sleep, one round of the wheel checks every bucket.
+    // Visit at most one full turn of the wheel, even after a long sleep. That covers every bucket.
     let first = max(currentTick + 1, target - Int64(Self.bucketCount) + 1)
     guard first <= target else { return }
     for tick in first...target {

@@ -2,7 +2,7 @@
 package struct TokenBucket: Sendable {
   private let capacity: Int
   private let refill: Duration
-  /// The time at which the bucket will be full. Once that time has passed, the bucket is full.
+  /// When the bucket will be full again; in the past if it is full now.
   private var fullAt = MonotonicTime.zero
 
   package init(capacity: Int, refill: Duration) {

@@ -35,8 +35,8 @@ package final class DirectoryWatch: Sendable {
   }
 }
 
-/// The directories to watch for changes of a file. They are the directory of each symbolic link on
-/// the path, because a link may be replaced, and then the file's own directory.
+/// The directories to watch for changes of a file. The file's own directory comes last. Before it
+/// comes the directory of each symbolic link on the path, because a link may be replaced.
 package func directories(of path: String) -> [String] {
   var found: [String] = []
   var walk = LinkWalk(path)

@@ -35,8 +35,8 @@ package func pathNames(in path: String) -> [String] {
   return names.map { String(decoding: $0, as: UTF8.self) }.filter { $0 != "." }
 }
 
-/// Whether membership of `group` alone lets a user read the file or directory at an absolute path.
-/// This checks the modes, and ignores ACLs.
+/// Whether a user who is only in `group`, and owns nothing on the absolute `path`, can read that
+/// file or directory. This checks the modes, and ignores ACLs.
 package func isReadable(_ path: String, byGroup group: String) -> Bool {
   let groupID = groupID(of: group)
   func allows(_ path: String, group groupBit: mode_t, others othersBit: mode_t) -> Bool {

@@ -10,8 +10,8 @@ extension FileContents {
   /// The bytes decoded as UTF-8. Use it for a file that a program writes.
   package var text: String { String(decoding: copiedBytes, as: UTF8.self) }
 
-  /// The text of a file that a person saves, in UTF-8 or UTF-16. Every byte order mark is removed,
-  /// because joining files with `cat` leaves marks in the middle.
+  /// The text of a file that a person may have edited, decoded from UTF-8 or UTF-16. Every byte
+  /// order mark is removed, because joining files with `cat` leaves marks in the middle.
   package var editedText: String {
     String((utf16Text ?? text).unicodeScalars.filter { $0 != "\u{FEFF}" })
   }

@@ -4,7 +4,6 @@ import Glibc
 /// secret, so its bytes are wiped when the last reference is released.
 @safe
 package final class FileContents {
-  /// Why a file could not be read.
   package enum Failure: Error, Equatable, Sendable, CustomStringConvertible {
     /// A system call failed with this errno. `advice` has the cause of EACCES, and the remedy.
     case unreadable(Int32, advice: String? = nil)
@@ -33,7 +32,6 @@ package final class FileContents {
   package let mode: UInt32
   /// When the file was last written, in Unix time.
   package let modified: Int64
-  /// The ID of the user that the file belongs to.
   package let owner: UInt32
   package let group: UInt32
   // Owned by this object alone: allocated in `init`, wiped and freed in `deinit`. The first `count`
@@ -120,7 +118,6 @@ package final class FileContents {
     group = getegid()
   }
 
-  /// True if the file belongs to the user of this process.
   package var isOwn: Bool { owner == geteuid() }
 
   deinit {
@@ -147,7 +144,6 @@ package final class FileContents {
     }
   }
 
-  /// Lets `body` read the bytes, which never change.
   package func withBytes<Result, Failure: Error>(
     _ body: (Span<UInt8>) throws(Failure) -> Result
   ) throws(Failure) -> Result {

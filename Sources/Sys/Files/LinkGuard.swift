@@ -2,21 +2,24 @@ import CLinux
 import Glibc
 import Synchronization
 
-/// Keeps root from following another user's symbolic links to files that the user cannot reach. It
-/// guards one directory tree, that of the service's files.
+/// Keeps a user from tricking root, with a symbolic link, into opening a file that the user cannot
+/// reach. It guards one directory tree, that of the service's files.
 ///
 /// A directory is *shared* if a user other than root may write it. That user can replace any entry
 /// with a link at any moment, and can rename root's own links. So below a shared directory in the
-/// guarded tree, root opens one name at a time and follows no link. If root meets a link, it opens
-/// the path with only the service group's rights, so the kernel denies what that group cannot read.
+/// tree, root opens one name at a time, without following links. If root meets a link, it starts
+/// again with only the rights of the service's group. The kernel then denies what that group cannot
+/// read.
 ///
-/// Against hard links, this relies on `fs.protected_hardlinks=1`, the default of Debian and RHEL.
-/// Files in the shared directory itself are not protected. The user can rename any of them to a
-/// name that root backs up, and so read it whatever its mode.
+/// Known limits:
+/// - Against hard links, this relies on `fs.protected_hardlinks=1`, the default of Debian and RHEL.
+/// - The user can read any file in the shared directory, whatever its mode, by giving it a name
+///   that root backs up.
 package struct LinkGuard: Sendable {
   package typealias Failure = FileContents.Failure
 
-  /// A user and group ID that owns no file, unlike `nobody`. Debian and systemd leave it unused.
+  /// A user and group ID that gives no access of its own, because it owns no file. `nobody` may own
+  /// files, but Debian and systemd leave this ID unused.
   private static let nobodyElse: UInt32 = 65533
   private static let installed = Mutex<LinkGuard?>(nil)
 
@@ -26,8 +29,8 @@ package struct LinkGuard: Sendable {
   private let groupName: String
   private let groupID: gid_t
 
-  /// - Parameter groupID: nil if the group does not exist. A link's target must then be
-  ///   world-readable.
+  /// - Parameter groupID: the service's group; nil if it does not exist. Root then follows another
+  ///   user's link only to a world-readable file.
   package init(directory: String, groupName: String, groupID: UInt32?) {
     self.directory = directory
     self.groupName = groupName
@@ -92,8 +95,9 @@ package struct LinkGuard: Sendable {
   ) throws(Failure) -> FileDescriptor {
     // The function only reads the string, and has done so when it returns.
     let result = unsafe clinux_open_as(Self.nobodyElse, groupID, path, flags)
-    // Forbid core dumps again: a thread's change of user resets the process's dumpable flag to
-    // fs.suid_dumpable (prctl(2)). If a sandbox blocks this call, startup has already warned.
+    // The call above changed a thread's user, which resets the process's dumpable flag to
+    // fs.suid_dumpable (prctl(2)). So forbid core dumps again. An error is ignored: a sandbox that
+    // blocks this has already caused a warning at startup.
     try? forbidDumps()
     if result.file >= 0 { return FileDescriptor(owning: result.file) }
 

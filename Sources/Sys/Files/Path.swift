@@ -4,7 +4,8 @@ package func parentDirectory(of path: String) -> String {
   return slash == path.startIndex ? "/" : String(decoding: path.utf8[..<slash], as: UTF8.self)
 }
 
-/// Compares the first byte, because a slash and a combining mark after it form one `Character`.
+/// Tests the first byte, not the first `Character`: a slash followed by a combining mark is one
+/// `Character`, which does not equal "/".
 func isAbsolute(_ path: String) -> Bool { path.utf8.first == UInt8(ascii: "/") }
 
 package func fileName(of path: String) -> String {

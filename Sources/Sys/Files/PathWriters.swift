@@ -6,7 +6,8 @@ package struct PathWriters {
   package enum Refusal: Equatable, Sendable, CustomStringConvertible {
     case everyoneMayWrite(directory: String)
     case linkOfSeveralUsers(link: String)
-    /// Besides root, only `user` can have made the link, but `user` does not own the link's target.
+    /// Besides root, only `user` can have made the link, but the path ends at a file that `user`
+    /// does not own.
     case linkToForeignFile(link: String, user: UInt32)
 
     package var description: String {
@@ -43,8 +44,8 @@ package struct PathWriters {
 
   /// Why root must not copy the file; nil if it may.
   ///
-  /// A user who can make a link could have root copy any key on the host. So such a link is
-  /// accepted only if just one user can have made it, and that user owns the file.
+  /// A user could point a link at any key on the host, and root would copy that key. So if a user
+  /// other than root can have made a link, that user must be the only one, and must own the file.
   func refusal(ofFileOwnedBy owner: UInt32) -> Refusal? {
     if let publicDirectory { return .everyoneMayWrite(directory: publicDirectory) }
     guard let link = untrustedLink else { return nil }

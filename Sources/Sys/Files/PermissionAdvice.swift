@@ -1,8 +1,8 @@
 import Glibc
 
 // These functions word the remedies for wrong file permissions. The file often belongs to Vault or
-// Consul, so an advised command never replaces another file, and takes no group's access away
-// except for root's group.
+// Consul, which must keep working. So an advised command never replaces another file, and locks out
+// no group except root's.
 
 private let serviceDirectory = "/etc/vault-redirector"
 
@@ -44,7 +44,6 @@ private struct Permission {
   let aclCaution: String
 }
 
-/// Commands that give access, and a note for the operator who runs them.
 private struct Grant {
   var commands: [String] = []
   var note = ""
@@ -69,7 +68,8 @@ private func remedy(
 
   let grant = groupGrant(for: path, status, permission, identity)
   if grant.commands.isEmpty { return otherCauses }
-  // If a user namespace hides the file's group, that group may already be the service's.
+  // A user namespace may hide the file's group. If that group has the permission, it may already be
+  // the service's group, so mention the other causes too.
   let mayBeGranted = missing & S_IRWXG == 0 && !Accounts.groups.isMapped(status.st_gid)
   return mayBeGranted ? "\(grant.text); if that does not help, \(otherCauses)" : grant.text
 }
@@ -91,9 +91,10 @@ private func groupGrant(
 
   let isRootsGroup = isGroupVisible && status.st_gid == 0
   let groupHasAccess = status.st_mode & S_IRWXG != 0
-  // Advise an ACL if root does not own the file: a package such as Consul's resets its files' owner
-  // and group at each upgrade, which would undo a chgrp. Also advise an ACL if a chgrp would lock
-  // out a group other than root's.
+  // Advise an ACL instead of a chgrp in two cases:
+  // - Root does not own the file. A package such as Consul's resets its files' owner and group at
+  //   each upgrade, which would undo a chgrp.
+  // - A chgrp would lock out a group other than root's.
   let isRootsFile = status.st_uid == 0
   if !isRootsFile || (groupHasAccess && !isRootsGroup) {
     return Grant(
@@ -103,9 +104,10 @@ private func groupGrant(
   return Grant(commands: ["chgrp \(group) \(file)"] + chmod, note: groupNote(identity))
 }
 
-/// Advice for a file below a directory that this process cannot enter. The usual remedy is a copy
-/// in the service's directory. Granting access to any other directory would expose its other files,
-/// and ProtectHome= could still hide it.
+/// Advice for a file below a directory that this process cannot enter. The usual remedy is to copy
+/// the file to /etc/vault-redirector. Granting access instead would expose the directory's other
+/// files, and ProtectHome= could still hide it. So that is advised only for /etc/vault-redirector
+/// itself.
 private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity) -> String {
   let target = linkTarget(of: path)
   let closed = closedDirectory(above: target ?? path)
@@ -120,7 +122,8 @@ private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity
   }
   let isInServiceDirectory = parentDirectory(of: path) == serviceDirectory
   if let target, isInServiceDirectory {
-    // Copy from the link's target, because install(1) first removes its destination, the link.
+    // `path` is the link, and also the copy's destination. Name the link's target as the source,
+    // because install(1) removes the destination first.
     let command = install(target, as: path)
     return "\(cause); replace the link by a copy, which is not renewed: \(command)"
   }
@@ -129,8 +132,9 @@ private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity
   return "\(advice): \(install(path, as: copy))"
 }
 
-/// An unused path for an advised copy, such as `/etc/vault-redirector/etc-consul.d-ca.pem`; nil if
-/// none is known to be free, or if `path` may be a secret.
+/// An unused path to which the operator can copy `path`, such as
+/// `/etc/vault-redirector/etc-consul.d-ca.pem`. Nil if none is known to be free, or if `path`
+/// itself looks like a pasted secret.
 ///
 /// The name contains the original's whole path, to avoid collisions: one report may advise copies
 /// of two files called `key.pem`, and the setup command may later write a `ca.pem` of its own.

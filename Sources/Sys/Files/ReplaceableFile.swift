@@ -3,7 +3,6 @@ import Glibc
 /// Checks to run before `replaceFile`, so that a mistyped path cannot destroy a private key or
 /// /dev/null.
 package enum ReplaceableFile {
-  /// Why a file must not be replaced.
   package enum Refusal: Error, CustomStringConvertible {
     /// The file cannot be read, so its content is unknown.
     case unread(FileContents.Failure)
@@ -18,9 +17,10 @@ package enum ReplaceableFile {
     }
   }
 
-  /// The file at `path`; nil if there is none.
+  /// Reads the file that would be replaced; nil if there is none.
   ///
-  /// - Parameter isOurs: whether this program wrote the file, even if it is damaged now.
+  /// - Parameter isOurs: tells whether this program wrote the file, even if it is damaged now. If
+  ///   not, this throws.
   package static func read(
     _ path: String, bytesMax: Int, followsLink: Bool, isOurs: (FileContents) -> Bool
   ) throws(Refusal) -> FileContents? {

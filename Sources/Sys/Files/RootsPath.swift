@@ -4,8 +4,8 @@ import Glibc
 /// each directory on the path.
 ///
 /// A directory is *closed* if root owns it and only root and group 0 may enter it, like /root.
-/// Owners and modes below it are ignored: files that were unpacked or copied there often keep an
-/// owner who cannot reach them.
+/// Other users cannot reach anything below it, so owners and modes there are ignored. For example,
+/// a file unpacked in /root often keeps its owner from the archive.
 struct RootsPath {
   private var writers = FileWriters()
   /// How deep the walk is in a closed directory, such as /root: 1 in that directory, 2 in its
@@ -41,10 +41,8 @@ package struct FileWriters: Equatable, Sendable {
   private var owners: Set<UInt32> = []
   private var includesGroupOrEveryone = false
 
-  /// No writer but root.
   package init() {}
 
-  /// The writers of one file or directory, according to its owner and mode.
   package init(owner: UInt32, mode: UInt32) {
     if owner != 0 { owners = [owner] }
     includesGroupOrEveryone = mode & (S_IWGRP | S_IWOTH) != 0

@@ -1,12 +1,14 @@
-/// A symbolic link that `LinkGuard` does not follow.
+/// A symbolic link that root does not follow, because another user can have made it. `LinkGuard`
+/// lets root read through such a link only with the rights of the service's group. The `String` in
+/// a `Cause` is that group's name.
 package struct UntrustedLink: Equatable, Sendable, CustomStringConvertible {
   enum Cause: Equatable, Sendable {
     /// Root would write in the directory that the link leads to.
     case forChange
-    /// The kernel has denied the group access to the target, or to a directory on the way.
+    /// The service's group may not read the link's target, or enter a directory on the way.
     case deniedToGroup(String)
-    /// Root could not try the link with the group's rights: the change of user failed, or
-    /// openat2(2) is unavailable.
+    /// Root could not drop its rights to those of the service's group, or openat2(2) is
+    /// unavailable. So the link was not tried.
     case cannotActAsGroup(String, errno: Int32)
     /// Any other error, such as a loop of links.
     case failedAsGroup(String, errno: Int32)

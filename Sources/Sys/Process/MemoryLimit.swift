@@ -40,8 +40,8 @@ package struct MemoryLimit: Equatable, Sendable {
           limits.append(.init(bytes: bytes, source: file))
         }
       }
-      // In cgroup version 1, `hierarchical_memory_limit` includes the limits of parent groups that
-      // a container cannot see, such as an ECS task's.
+      // In cgroup version 1, a container cannot see its parent cgroups, such as an ECS task's. But
+      // `hierarchical_memory_limit` includes their limits.
       let file = "\(directory)/memory.stat"
       let words = (kernelText(in: file) ?? "").split(whereSeparator: \.isWhitespace)
       let value = words.drop { $0 != "hierarchical_memory_limit" }.dropFirst().first

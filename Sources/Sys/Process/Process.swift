@@ -29,13 +29,13 @@ private func strings(_ list: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>?
   return strings
 }
 
-/// Makes this process not dumpable (prctl(2), PR_SET_DUMPABLE). It leaves no core, and other
-/// processes of the same user cannot trace it or read its memory, environment or descriptors; those
-/// with CAP_SYS_PTRACE still can. The process can still read the files in /proc/self that this
-/// program needs (`statm`, `cgroup`), but without root not `environ` or `mem`. Call it before any
-/// secret is read.
+/// Makes this process not dumpable (prctl(2), PR_SET_DUMPABLE). Call it before any secret is read.
 ///
-/// So gdb, perf and /proc/PID/fd need root, however the process was started.
+/// - The process leaves no core dump.
+/// - Other processes of the same user need CAP_SYS_PTRACE to trace it, or to read its memory,
+///   environment or descriptors. So gdb, perf and /proc/PID/fd need root.
+/// - The process can still read the files that it needs in /proc/self (`statm`, `cgroup`). Its own
+///   `environ` and `mem` need root.
 ///
 /// - Throws: the error of prctl(2), which only a sandbox can cause.
 package func forbidDumps() throws(SystemError) {

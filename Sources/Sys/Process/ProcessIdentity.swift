@@ -13,7 +13,8 @@ struct Accounts {
 
   private init(names: String, map: String) {
     func lines(_ path: String) -> [Substring]? {
-      // No permission advice here: making the advice reads these files, and would recurse.
+      // Pass `advises: false`. Advice on a permission error reads these same files, and would
+      // recurse.
       (try? FileContents(path: path, bytesMax: 1 << 20, advises: false))?.text.split(
         separator: "\n")
     }

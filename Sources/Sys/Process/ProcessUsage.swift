@@ -20,8 +20,7 @@ package struct ProcessUsage: Sendable {
   }
 
   private static func openDescriptors() -> Int? {
-    // The directory has an entry for each descriptor, including the one that `opendir` opens, plus
-    // `.` and `..`.
+    // Start at -3, to leave out `.`, `..` and the descriptor that `opendir` itself opens.
     guard let directory = unsafe opendir("/proc/self/fd") else { return nil }
     defer { unsafe closedir(directory) }
     var count = -3

@@ -18,8 +18,8 @@ package final class SignalReader: Sendable {
     descriptor = FileDescriptor(owning: fd)
   }
 
-  /// Blocks `signals` until a `SignalReader` reads them, and ignores SIGPIPE, SIGXFSZ and SIGTTOU.
-  /// Call it early, so that these signals cannot end or stop the process during startup.
+  /// Blocks `signals`, so that they stay pending instead of ending or stopping the process. Also
+  /// ignores SIGPIPE, SIGXFSZ and SIGTTOU.
   package static func block(_ signals: [Int32]) {
     // With these signals ignored, a write fails instead of ending the process: with EPIPE on a
     // closed connection, and with EFBIG on a log file at its size limit (RLIMIT_FSIZE). The code
@@ -51,7 +51,8 @@ package final class SignalReader: Sendable {
     return set
   }
 
-  /// SIGRTMIN+1 and SIGRTMIN+2. The C library reserves the first real-time signals (signal(7)).
+  /// The signals that start and end a drain: SIGRTMIN+1 and SIGRTMIN+2. The C library decides
+  /// SIGRTMIN at run time (signal(7)).
   package static let drain = __libc_current_sigrtmin() + 1
   package static let undrain = __libc_current_sigrtmin() + 2
 

@@ -126,8 +126,8 @@ package final class ListeningSocket: Sendable {
   /// any thread.
   package func stop() {
     if isSocketActivated { return }
-    // Remove the file while the socket still listens. After the shutdown, another process could
-    // replace the file just after `remove` has checked it, and would lose its new file.
+    // Remove the file before the shutdown. Afterwards the file looks stale, so another process may
+    // replace it with its own, and `remove` could delete that new file in a race.
     file?.remove()
     // This cannot fail on a listening socket. The descriptor stays open until its owner releases
     // it, because it may still be in a poller.
@@ -139,8 +139,8 @@ package final class ListeningSocket: Sendable {
     case none
     /// The connection ended before it was accepted: try the next one.
     case aborted
-    /// The listener or the process is at fault, so an immediate retry would fail too: resources ran
-    /// out (EMFILE, ENFILE, ENOBUFS, ENOMEM), the listener was shut down (EINVAL), and the like.
+    /// The listener or the process is at fault, so an immediate retry would fail too. For example,
+    /// resources ran out (EMFILE, ENFILE, ENOBUFS, ENOMEM), or the listener was shut down (EINVAL).
     case failed(SystemError)
   }
 
@@ -157,7 +157,8 @@ package final class ListeningSocket: Sendable {
     if fd < 0 {
       let code = errno
       switch code {
-      // A Unix listener that was shut down polls readable for ever, but reports EAGAIN.
+      // A Unix listener that was shut down reports EAGAIN, but polls readable for ever. Report a
+      // failure, as TCP does, or the caller would spin.
       case EAGAIN where address.family == .unix && isReadingShutDown(descriptor.rawValue):
         return .failed(SystemError("accept4", code: EINVAL))
       case EAGAIN: return .none

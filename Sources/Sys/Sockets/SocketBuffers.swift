@@ -1,12 +1,11 @@
 import CLinux
 import Glibc
 
-/// The sizes of one connection's kernel buffers, in bytes, including the kernel's overhead. The
-/// kernel doubles the values of SO_SNDBUF and SO_RCVBUF to allow for that overhead (socket(7)).
-/// Setting a size turns off that buffer's autotuning.
+/// The sizes of one connection's kernel buffers, in bytes. They include the kernel's overhead, so
+/// they are twice the values passed to SO_SNDBUF and SO_RCVBUF (socket(7)).
 ///
-/// Buffers normally have fixed sizes. With autotuning, a client that never reads would pin
-/// megabytes of kernel memory.
+/// Setting a size stops the kernel from growing that buffer (autotuning). Sizes are normally set,
+/// because otherwise a client that never reads would tie up megabytes of kernel memory.
 package struct SocketBuffers: Sendable, Equatable {
   package var sendBytes: Int
   package var receiveBytes: Int
@@ -34,8 +33,8 @@ private enum Buffer: Int32 {
   case send = 1
   case receive = 2
 
-  /// SO_BUF_LOCK, which older headers lack. Kernels before 5.14 lack the option too, so they cannot
-  /// turn a buffer's autotuning back on.
+  /// SO_BUF_LOCK, whose bits say which buffers do not autotune. Older headers lack the constant.
+  /// Kernels before 5.14 lack the option, so they cannot turn autotuning back on.
   static let lockOption: Int32 = 72
 
   /// - Parameter bytes: the buffer's size, or nil for autotuning.
@@ -65,8 +64,8 @@ private func socketOption(_ name: Int32, of fd: Int32) -> Int32 {
 }
 
 extension SocketBuffers? {
-  /// Sets the socket's buffer sizes. Nil selects autotuning, and limits the unsent bytes, so that
-  /// the send buffer holds little more than the bytes in flight.
+  /// Sets the socket's buffer sizes. If `self` is nil, the kernel autotunes them. The unsent bytes
+  /// are then limited, so that the send buffer holds little more than the bytes in flight.
   func apply(to fd: Int32, isNew: Bool) throws(SystemError) {
     if self == nil { try setOption(fd, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, 128 << 10) }
     guard self != nil || !isNew else { return }
@@ -114,9 +113,9 @@ extension StreamSocket {
 
   package func autotuneReceiveBuffer() {
     try? Buffer.receive.set(nil, of: fileDescriptor)
-    // Grow the buffer now, because a small receive window can end the sender's slow start early.
-    // Raising SO_RCVLOWAT briefly does that and, unlike SO_RCVBUF, leaves autotuning on
-    // (tcp_set_rcvlowat in the kernel).
+    // Grow the buffer now, because a small receive window can end the sender's TCP slow start
+    // early. Setting SO_RCVBUF would turn autotuning off. So raise SO_RCVLOWAT briefly, which also
+    // makes the kernel grow the buffer (tcp_set_rcvlowat).
     try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, Self.bulkBytes)
     try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, 1)
   }

@@ -61,7 +61,7 @@ extension StreamSocket {
 
 /// When the kernel probes a silent peer, and gives up on it; see tcp(7).
 package struct Keepalive: Equatable, Sendable {
-  /// The interval and the number of probes are Linux's defaults.
+  /// Starts probing after a minute of silence. The other two values are Linux's defaults.
   package static let usual = Keepalive(idleSeconds: 60, intervalSeconds: 75, probes: 9)
   /// Detects within three seconds that a peer's host has lost power.
   package static let fast = Keepalive(idleSeconds: 1, intervalSeconds: 1, probes: 2)

@@ -1,8 +1,8 @@
 import CLinux
 import Glibc
 
-/// A connected stream socket, non-blocking. Confined to one thread. Comments about the kernel's
-/// buffers apply to TCP: a Unix socket has none between its two ends.
+/// A connected stream socket, non-blocking. Confined to one thread. Comments about unsent bytes
+/// apply only to TCP, because a Unix socket delivers bytes to its peer at once.
 package struct StreamSocket: ~Copyable {
   private let descriptor: FileDescriptor
 

@@ -14,7 +14,6 @@ package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
       return nil
     }
     description = String(text)
-    // An abstract name has a null byte in place of its `@`.
     bytes = isAbstract ? [0] + Array(text.utf8.dropFirst()) : Array(text.utf8)
   }
 
@@ -39,7 +38,6 @@ package struct UnixAddress: Hashable, Sendable, CustomStringConvertible {
     _ = try systemCall("access") { unsafe access("\(path[..<slash])/", W_OK | X_OK) }
   }
 
-  /// Passes the address to `body` in the form that system calls take.
   func withSockaddr<Result>(
     _ body: (UnsafePointer<sockaddr>, socklen_t) throws(SystemError) -> Result
   ) throws(SystemError) -> Result {

@@ -19,7 +19,6 @@ package struct HostAndPort {
 
   package var isBracketed: Bool { host.hasPrefix("[") && host.hasSuffix("]") }
 
-  /// The host without brackets.
   package var bareHost: String { String(isBracketed ? host.dropFirst().dropLast() : host) }
 
   /// Whether the host has brackets if, and only if, it has colons (RFC 3986 §3.2.2).

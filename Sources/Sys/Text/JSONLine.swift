@@ -1,6 +1,5 @@
 import FoundationEssentials
 
-/// `value` as JSON on one line.
 package func jsonLine(_ value: some Encodable) -> String {
   let encoder = JSONEncoder()
   encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

@@ -9,9 +9,12 @@ package func redacted(_ text: String) -> String {
   return mayBeSecret ? "[redacted: may be a key]" : text
 }
 
-/// Like `redacted`, but adds quotes and handles URLs. It also hides a user and password, a query,
-/// and the value in `NAME=value`. A value with both `@` and a query is hidden entirely, because it
-/// is unclear where each part ends.
+/// Quotes an operator's value for a message, and hides what may be secret:
+/// - a key or a token, as `redacted` does;
+/// - a URL's user, password and query;
+/// - the value in `NAME=value`;
+/// - everything, if there is both an `@` and a query, because it is unclear where the password
+///   ends.
 package func quoted(_ value: some StringProtocol) -> String {
   var text = String(value)
   let query = text.firstIndex { "?#=".contains($0) }.map { text.index(after: $0) }

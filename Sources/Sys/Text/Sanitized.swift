@@ -8,7 +8,7 @@ package func sanitized(_ text: some StringProtocol, hiding secrets: [String] = [
   let words = masked(Array(text.utf8), secrets)
     .split(omittingEmptySubsequences: false) { $0 == 0x20 || $0 == 0x0A }
     .map { word in
-      // A question mark begins a query only after a path or before a parameter.
+      // Drop a word's query string. A `?` begins one only if a `/` precedes it or a `=` follows it.
       guard let mark = word.firstIndex(of: UInt8(ascii: "?")),
         word[..<mark].contains(UInt8(ascii: "/")) || word[mark...].contains(UInt8(ascii: "="))
       else { return word }
@@ -66,7 +66,6 @@ package func isPlainLetter(_ codePoint: UInt32) -> Bool {
   }
 }
 
-/// `text` without leading and trailing white space.
 package func trimmed(_ text: some StringProtocol) -> String {
   // Check ASCII separately, because Unicode's tables are slow to load at startup.
   func isSpace(_ scalar: Unicode.Scalar) -> Bool {

@@ -1,13 +1,14 @@
 /// Whether `text` has only characters that are not special to a shell or to systemd.
 package func isPlainWord(_ text: String) -> Bool {
-  // Check scalars, because a quote can hide in a `Character` that counts as a letter or number.
+  // Check scalars, not `Character`s: a quote can combine with its neighbour into one `Character`
+  // that counts as a letter or number.
   text.unicodeScalars.allSatisfy { scalar in
     scalar.properties.isAlphabetic || "0123456789_-+=@:,./".unicodeScalars.contains(scalar)
   }
 }
 
-/// `text` as one word of a shell command. It adds no backslash, which `systemctl status` would
-/// drop.
+/// Quotes `text` as one word of a shell command. It escapes without backslashes, because `systemctl
+/// status` drops them when it shows a message.
 package func shellWord(_ text: String) -> String {
   if !text.isEmpty, isPlainWord(text) { return text }
   return "'" + text.unicodeScalars.map { $0 == "'" ? #"'"'"'"# : String($0) }.joined() + "'"

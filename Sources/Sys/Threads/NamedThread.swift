@@ -75,8 +75,8 @@ package final class NamedThread: Sendable {
 }
 
 /// Detects a hung thread. The watched thread calls `beat` in each loop iteration, and another
-/// thread calls `check` once a second. It counts checks instead of seconds, so pausing the whole
-/// process raises no false alarm.
+/// thread calls `check` once a second. It counts checks instead of seconds. If the whole process is
+/// suspended, the checks stop too, so there is no false alarm.
 package final class Heartbeat: Sendable {
   private let missed = Atomic(0)
   private let missedMax: Int
@@ -91,7 +91,7 @@ package final class Heartbeat: Sendable {
     missed.store(0, ordering: .releasing)
   }
 
-  /// Returns whether the thread hangs.
+  /// Counts one check, and returns whether the thread is hung.
   package func check() -> Bool {
     missed.add(1, ordering: .acquiringAndReleasing).newValue > missedMax
   }

@@ -4,7 +4,8 @@ public import Synchronization
 /// lock only after the value has changed.
 @usableFromInline
 package final class Published<Value: Sendable>: Sendable {
-  // Declared before `current`, so that its offset does not depend on `Value`.
+  // Declared before `current`, so that its offset in the object is a constant, whatever the size of
+  // `Value`.
   private let count = Atomic<UInt64>(1)
   @usableFromInline let current: Mutex<Value>
 
@@ -12,8 +13,8 @@ package final class Published<Value: Sendable>: Sendable {
     current = Mutex(value)
   }
 
-  /// A counter that increases with each publication. A reader that reads the counter before it
-  /// calls `load` may load a value twice, but never misses a new value.
+  /// A counter that increases with each publication. Read it before calling `load`. In that order,
+  /// a reader may load the same value twice, but never misses a new value.
   @inline(__always)
   package var generation: UInt64 { count.load(ordering: .acquiring) }
 
