@@ -10,7 +10,7 @@ package enum Command {
   case checkConfiguration(ConfigurationCheck)
   case printTarget(DaemonConfiguration, asJSON: Bool)
   case diagnose(DaemonConfiguration, vaultSecurity: OutboundSecurity, asJSON: Bool)
-  case checkReplacement(TLSConfiguration, livePath: String, isClientCertificate: Bool)
+  case checkReplacement(TLSConfiguration, currentPath: String, isClientCertificate: Bool)
   case serve(DaemonConfiguration)
 
   package init(arguments: [String], environment: [String: String]) throws(CommandError) {
@@ -52,13 +52,13 @@ package enum Command {
   }
 
   private init(_ options: Options, settings: Settings) throws(CommandError) {
-    if let live = options.commands.checkReplacement {
+    if let current = options.commands.checkReplacement {
       guard let tls = try options.tlsConfiguration(settings) else {
         throw .usage(.checkReplacement, "needs --cert-path, with the new certificate")
       }
-      let service = settings.requirements(ofPairAt: live.path, resolve: resolvedPath)
+      let service = settings.requirements(ofPairAt: current.path, resolve: resolvedPath)
       self = .checkReplacement(
-        tls, livePath: live.path, isClientCertificate: service.isClientCertificate)
+        tls, currentPath: current.path, isClientCertificate: service.isClientCertificate)
       return
     }
     let configuration = try DaemonConfiguration(options, settings: settings)

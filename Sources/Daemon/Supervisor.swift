@@ -180,7 +180,7 @@ final class Supervisor {
     let traffic = parts.traffic
     parts.processHealth.update {
       $0.certificateRejections = tls.rejections
-      $0.refusedSources = refusals.lines
+      $0.rejectedSources = refusals.lines
       $0.fileProblems = tls.fileProblems
       $0.listenerProblems = parts.groups.compactMap(\.problem)
       $0.recordHeartbeat(

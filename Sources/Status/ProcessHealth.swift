@@ -15,7 +15,7 @@ package struct ProcessHealth: Sendable {
   private(set) var tlsWarnings: [TLSWarning] = []
   package var certificateRejections: [CertificateVerdict.Rejection] = []
   /// A line for each changed source file that a sync has rejected, with the cause and the remedy.
-  package var refusedSources: [String] = []
+  package var rejectedSources: [String] = []
   /// A line for each unusable CA, certificate or token file for Consul or the nodes, and a line if
   /// reading a file hangs.
   package var fileProblems: [String] = []

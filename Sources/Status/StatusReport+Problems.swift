@@ -44,7 +44,7 @@ extension StatusReport {
     if process.hasFailedReload {
       found.append(.warning("TLS reload failed: the previous content is still in use; see the log"))
     }
-    found += (process.fileProblems + process.refusedSources).map(Problem.warning)
+    found += (process.fileProblems + process.rejectedSources).map(Problem.warning)
     if process.traffic.perSecond({ $0.loops }) > 0 {
       found.append(
         .warning(

@@ -42,7 +42,7 @@ struct RefusalWatchTests {
 
   @Test func aRequestedReloadBesideARefusalIsAFailureThatEndsWithIt() {
     var status = TLSStatus(listener: [])
-    status.refusedSources = 1
+    status.rejectedSources = 1
     status.countReload(failed: false, isRequested: true)
     #expect(status.failures == 1 && status.successes == 0 && !status.hasFailedReload)
     status.countReload(failed: false)

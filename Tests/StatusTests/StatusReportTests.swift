@@ -22,7 +22,7 @@ struct StatusReportTests {
     droppedLogLines: UInt64 = 0, shed: UInt64 = 0, unreachableFor: Int64? = nil,
     confirmed: Int64 = 0,
     isVerified: Bool = true, otherClusters: [String] = [], hasFallback: Bool = false,
-    refusedSources: [String] = [], fileProblems: [String] = []
+    rejectedSources: [String] = [], fileProblems: [String] = []
   ) throws -> StatusReport {
     let target = try #require(RedirectTarget(scheme: .https, host: "vault-a", port: 8200))
     let now = moment(seconds)
@@ -44,7 +44,7 @@ struct StatusReportTests {
       version: "1.2.3", sourceURL: "", consulHostPort: nil, healthGrace: grace,
       healthStale: .seconds(30))
     var process = ProcessHealth(since: start.monotonic)
-    process.refusedSources = refusedSources
+    process.rejectedSources = rejectedSources
     process.fileProblems = fileProblems
     var traffic = Traffic()
     traffic.loops = loops
@@ -235,7 +235,7 @@ struct StatusReportTests {
 
   @Test("A refused source is a warning")
   func refusedSource() throws {
-    #expect(try report(refusedSources: ["a line"]).problems == [.warning("a line")])
+    #expect(try report(rejectedSources: ["a line"]).problems == [.warning("a line")])
   }
 
   @Test("A failed TLS reload, redirect loops and dropped log lines are warnings")

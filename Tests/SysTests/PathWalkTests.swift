@@ -26,8 +26,9 @@ import Testing
       ([users, .link, .directory(owner: 1001, mode: 0o700)], 1000, .linkOfSeveralUsers(link: "1")),
       ([.directory(owner: 1000, mode: 0o770), .link], 1000, .linkOfSeveralUsers(link: "1")),
       ([roots, .directory(owner: 0, mode: 0o1777), roots], 0, .everyoneMayWrite(directory: "1")),
-    ] as [([Step], UInt32, PathWriters.Refusal?)])
-  func whoMayWriteOnThePathDecides(steps: [Step], owner: UInt32, refusal: PathWriters.Refusal?) {
+    ] as [([Step], UInt32, PathWriters.Rejection?)])
+  func whoMayWriteOnThePathDecides(steps: [Step], owner: UInt32, rejection: PathWriters.Rejection?)
+  {
     var writers = PathWriters()
     for (index, step) in steps.enumerated() {
       switch step {
@@ -36,7 +37,7 @@ import Testing
       case .link: writers.follow(link: "\(index)")
       }
     }
-    #expect(writers.refusal(ofFileOwnedBy: owner) == refusal)
+    #expect(writers.rejection(ofFileOwnedBy: owner) == rejection)
   }
 
   /// A directory is `NAME:OWNER:MODE`, and the file comes last. Group 0 has all directories.
@@ -78,14 +79,14 @@ import Testing
     return nil
   }
 
-  @Test func aFileThatOthersMayReplaceComesWithItsRefusal() throws {
+  @Test func aFileThatOthersMayReplaceComesWithItsRejection() throws {
     let directory = Scratch.file("public")
     // Both calls only read the string.
     #expect(unsafe mkdir(directory, 0o777) == 0 && chmod(directory, 0o777) == 0)
     try Scratch.write("text", to: directory + "/file")
     let file = try PathWalk.read(directory + "/file", bytesMax: 10)
     #expect(
-      file.contents.text == "text" && file.refusal != nil && !file.writers.areAll { _ in true })
+      file.contents.text == "text" && file.rejection != nil && !file.writers.areAll { _ in true })
   }
 
   @Test func aPathThroughProcIsNotFollowed() {

@@ -37,6 +37,6 @@ struct RefusalWatch {
     let found = Refusals(readFrom: path).lines
     guard found != lines else { return }
     lines = found
-    status.update { $0.refusedSources = found.count }
+    status.update { $0.rejectedSources = found.count }
   }
 }

@@ -29,7 +29,7 @@ struct TLSStatus: Sendable {
   var ticketKeysModified: Int64?
   var ticketRotations = 0
   /// The number of lines in the refusals file; nil until that file has had a line.
-  var refusedSources: Int?
+  var rejectedSources: Int?
   /// The unusable files for Consul or the nodes.
   var outboundFaults: [FileFault] = [] { didSet { noteFileProblems() } }
   /// Whether the `credentials` thread, which reads the TLS files, hangs.
@@ -67,7 +67,7 @@ struct TLSStatus: Sendable {
   ///   rejected source file.
   mutating func countReload(failed: Bool, isRequested: Bool = false) {
     consecutiveFailures = failed ? consecutiveFailures + 1 : 0
-    if failed || (isRequested && refusedSources ?? 0 > 0) {
+    if failed || (isRequested && rejectedSources ?? 0 > 0) {
       failures += 1
     } else {
       successes += 1
@@ -80,12 +80,12 @@ struct TLSStatus: Sendable {
       "tls_reload_consecutive_failures", .gauge,
       help: "Failed attempts to reload TLS files since the last successful one, plus refused "
         + "sources, plus unusable files for Consul or the nodes, plus 1 while a read is blocked.",
-      [MetricSample(Double(consecutiveFailures + (refusedSources ?? 0) + fileProblems.count))])
+      [MetricSample(Double(consecutiveFailures + (rejectedSources ?? 0) + fileProblems.count))])
   }
 
   var families: [MetricFamily] {
     guard let listener else {
-      let hasHadFailures = refusedSources != nil || hasHadFileProblems
+      let hasHadFailures = rejectedSources != nil || hasHadFileProblems
       return Self.certificateFamilies(expiring) + (hasHadFailures ? [failuresFamily] : [])
     }
     return Self.certificateFamilies(expiring) + Self.crlFamilies(listener) + [

@@ -10,7 +10,7 @@ struct SourceRejection: Equatable {
     case unreadable(String)
     /// The service could not use the new content.
     case unusable(String)
-    case distrust(PathWriters.Refusal)
+    case distrust(PathWriters.Rejection)
     case changedToken
     /// The source is a CA file that an untrusted user may write. See `Host.trustsAuthorities`.
     case otherWriters

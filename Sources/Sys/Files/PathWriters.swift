@@ -3,7 +3,7 @@ import Glibc
 /// Collects who, besides root, can change where a path leads. `PathWalk` reports each directory and
 /// link on the path. The result decides whether root may copy the file unattended, as in a sync.
 package struct PathWriters {
-  package enum Refusal: Equatable, Sendable, CustomStringConvertible {
+  package enum Rejection: Equatable, Sendable, CustomStringConvertible {
     case everyoneMayWrite(directory: String)
     case linkOfSeveralUsers(link: String)
     /// Besides root, only `user` can have made the link, but the path ends at a file that `user`
@@ -46,7 +46,7 @@ package struct PathWriters {
   ///
   /// A user could point a link at any key on the host, and root would copy that key. So if a user
   /// other than root can have made a link, that user must be the only one, and must own the file.
-  func refusal(ofFileOwnedBy owner: UInt32) -> Refusal? {
+  func rejection(ofFileOwnedBy owner: UInt32) -> Rejection? {
     if let publicDirectory { return .everyoneMayWrite(directory: publicDirectory) }
     guard let link = untrustedLink else { return nil }
     guard let user = owners.first, owners.count == 1, !hasGroup else {

@@ -56,7 +56,7 @@ final class FakeHost: Host {
   /// What every source gives in place of its content.
   var sourceFailure: SourceFailure?
   /// Why root must not copy any source.
-  var sourceDistrust: PathWriters.Refusal?
+  var sourceDistrust: PathWriters.Rejection?
   /// Who beside root may write a source, by its path.
   var sourceWriters: [String: FileWriters] = [:]
   /// What the last tick has started OpenSSL with.
