@@ -33,8 +33,8 @@ enum Balancer: String, CaseIterable {
   var failsOpen: Bool { self == .nlb }
 
   /// Whether the load balancer, with PROXY protocol on, also sends the header in its health checks.
-  /// If so, the setup command opens no health port by default, and the checks go to the client
-  /// port. (The health port accepts the header only since release 4.1.0.)
+  /// If so, the setup command's default is to check the client port and open no health port,
+  /// because the health port of releases before 4.1.0 accepts no header.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// A message if the load balancer cannot send the PROXY version that `mode` requires, or else

@@ -16,15 +16,16 @@ import Configuration
 /// - A *run* is one execution of the setup command. The *present* settings are those before it.
 /// - The *stored command* is the last run's settings, as a command line in the environment file.
 /// - A *client variable* is a variable of the Consul or Vault CLI, such as `CONSUL_CACERT`.
-/// - The *trial* tests the new settings as the service's user, before the old process stops.
+/// - The *trial* tests the new settings with the service's user and sandbox, before the old process
+///   stops.
 ///
 /// Invalid input leaves the host unchanged. So do these problems, which exit with 69:
 ///
 /// - Vault or Consul responds, but no node would get clients, or none is in the pinned cluster.
 /// - A name of `--pause` does not resolve although Vault is up.
 /// - The address given for Consul is Vault's.
-/// - Consul lists no Vault and no token is set, so ACLs may be hiding Vault. (If Consul's default
-///   policy is `allow`, the run continues instead, and exits with 75.)
+/// - Consul lists no Vault and no token is set, so ACLs may be hiding Vault. (If Consul reports the
+///   default policy `allow`, the run continues instead, and exits with 75.)
 /// - The service has a target, and the new settings find none. Stopping the service overrides this.
 /// - The new settings reject a node's certificate that the present settings accept. `--force`
 ///   overrides this.

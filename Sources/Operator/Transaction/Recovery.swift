@@ -15,9 +15,9 @@ struct Recovery {
   /// - Returns: Whether a transaction was rolled back.
   func run() throws(CommandError) -> Bool {
     let hasRolledBack = try clearJournal()
-    // A sync may have reported the left-over journal in the refusals file. Remove that line now,
-    // before the caller writes its own journal at the same path. The line would then seem to still
-    // apply.
+    // A sync may have reported the left-over journal in the refusals file, so remove that report
+    // now. The caller will write its own journal at the same path, and the report would seem to be
+    // about that new journal.
     host.endRefusalOfJournal()
     return hasRolledBack
   }
