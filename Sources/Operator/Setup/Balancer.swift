@@ -71,10 +71,9 @@ enum Balancer: String, CaseIterable {
   }
 
   /// A warning if the PROXY header that we send to Vault would have the load balancer's address
-  /// instead of the passthrough client's. Nil otherwise, and in these cases:
-  ///
-  /// - The load balancer is an NLB, which can preserve client addresses without PROXY protocol.
-  /// - We send no header, so Vault sees this host's address with any load balancer.
+  /// instead of the passthrough client's, or else nil. An NLB needs no warning, because it can
+  /// preserve client addresses without PROXY protocol. If we send no header, Vault sees this host's
+  /// address with any load balancer.
   func addressProblem(in configuration: DaemonConfiguration) -> String? {
     guard self != .nlb, configuration.passthrough?.outbound != nil,
       configuration.proxyProtocol.mode == .off
@@ -157,7 +156,6 @@ enum Balancer: String, CaseIterable {
 }
 
 extension DaemonConfiguration {
-  /// The port of the first listener with this name.
   func port(of name: Endpoint.Name) -> UInt16? {
     endpoints.first { $0.name == name }?.address.port
   }

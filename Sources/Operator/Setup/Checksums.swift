@@ -20,7 +20,8 @@ struct Checksums: Equatable {
     /// - For an installed copy: something else, such as Vault Agent, has renewed it.
     /// - For a source file: usually that it has changed since it was copied.
     ///
-    /// If the setup command keeps a renewed copy, it records the content that it would have copied.
+    /// If the setup command leaves a renewed copy alone, it still records the source file's
+    /// checksum, so that a later change to the source file can be detected.
     case setup = "setup.sha256"
     /// Checksums of source files whose content a sync must not treat as a change. A source file's
     /// checksum can be recorded here when:
@@ -77,9 +78,8 @@ struct Checksums: Equatable {
     let lines = byPath.sorted(by: <).map { path, checksum in "\(checksum)  \(path)" }
     let file = ManagedFile(path, lines: [record.versionLine] + lines, affects: .nothing)
     if record == .setup { return [file.change] }
-    // The install command updates superseded.sha256, and may run as a non-root user. Such a user
-    // can replace only files of their own groups. So give this file the group `Layout.group`, like
-    // an installed copy.
+    // Give superseded.sha256 the group `Layout.group`, like an installed copy. The install command
+    // must replace this file, and without root it can replace only files of its user's groups.
     return [.copy(Array(file.text.utf8), to: path, "write \(path)")]
   }
 }

@@ -14,7 +14,6 @@ struct ClusterFinding {
   /// The IDs of the clusters that have unsealed nodes.
   var clusters: [String] = []
   var nodes: [NodeReport] = []
-  /// The URLs of `--vault-seed`.
   var seeds: [String] = []
   var nodeNameRemedy: NodeNameRemedy?
 

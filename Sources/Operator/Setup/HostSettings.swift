@@ -8,7 +8,6 @@ struct HostSettings {
     /// The operator gave the setting to this setup command (`typed`), or to an earlier one
     /// (`stored`).
     case typed, stored
-    /// The setting is one of the setup command's defaults.
     case implied(SetupDefault)
   }
 
@@ -48,8 +47,8 @@ struct HostSettings {
     HostSettings(entries: entries.filter { isKept($0.key, $0.value.origin) }, sources: sources)
   }
 
-  /// The settings that a setup command without `--update` must state. They exclude the defaults,
-  /// and also `--cluster-id`, which is kept automatically.
+  /// The settings that the operator must repeat in a setup command without `--update`. Defaults and
+  /// `--cluster-id` are left out, because the setup command adds them itself.
   var stated: HostSettings {
     filter { name, origin in
       if case .implied = origin { false } else { name != .option(.clusterId) }

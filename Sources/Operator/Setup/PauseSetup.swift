@@ -63,8 +63,8 @@ struct PauseSetup {
     let addresses = host.addresses(of: name.bareHost)
     if addresses.isEmpty {
       let problem = "--pause: \(name.host) does not resolve, so nothing there would pause"
-      // If no active node was found either, warn instead of failing. A machine image may be built
-      // before the nodes and their DNS names exist.
+      // If no active node was found either, only warn, because this may be the build of a machine
+      // image, before the nodes and their DNS names exist.
       guard finding.target == nil else {
         throw CommandError(exitCode: .unavailable, message: problem)
       }

@@ -109,9 +109,9 @@ final class Setup {
         wanted: wanted, check: { () throws(CommandError) in try self.tryService(plan) },
         reloadCommands: plan.reloadCommands, stopSeconds: plan.facts.stopSeconds)
     }
-    // Save the service's ports, so that `warnOfClosedPorts` can compare them after a rollback. That
-    // comparison needs an active socket unit. Without one, the daemon binds its ports itself, and
-    // just after a restart they could still look closed.
+    // Save the service's ports, so that `warnOfClosedPorts` can compare them after a rollback. Skip
+    // this without an active socket unit. The daemon then binds its ports itself, and may not have
+    // done so yet when they are compared, which would cause a false warning.
     let hasSocket = plan.facts.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
     if hasSocket { portsBefore = servicePorts() }
     try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace) {
@@ -195,7 +195,7 @@ final class Setup {
     host.say(plan.notes.text(namesTarget: diagnosis == .success && mayHaveTarget))
     for warning in warnings { host.say("warning: \(warning)") }
     let finding = plan.facts.finding
-    // If planning found no target, the diagnosis is expected to fail, and the run exits with 75.
+    // If planning found no target, a failed diagnosis is expected, so go on to exit with 75 below.
     if diagnosis != .success, finding.target != nil {
       throw CommandError(
         exitCode: .unavailable,

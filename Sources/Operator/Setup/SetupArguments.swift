@@ -46,7 +46,6 @@ struct SetupArguments {
     """
 
   private var balancer: Balancer?
-  /// The values of `--pause`.
   private var redirectors: [RedirectorName] = []
   private(set) var unset: Set<SettingName> = []
   private(set) var isUpdate = false
@@ -123,7 +122,6 @@ struct SetupArguments {
   }
 }
 
-/// A word of the form `NAME=VALUE`.
 struct Assignment {
   let name: String
   let value: String

@@ -51,8 +51,7 @@ struct SetupRequest {
     } catch {
       throw update?.explaining(error) ?? error
     }
-    // The substitute paths of client certificates were only for validation. Restore the given
-    // paths.
+    // Put the given paths back, because `clientSubstitutes` replaced them only for validation.
     var inEffect = Dictionary(uniqueKeysWithValues: configuration.clientVariables)
     for name in substitutes.keys where inEffect[name] != nil {
       inEffect[name] = flags.environment[name]
@@ -91,9 +90,9 @@ struct SetupRequest {
   func refuseBalancerConflicts() throws(CommandError) {
     if arguments.isForced { return }
     var problem = balancer.proxyProblem(with: configuration.proxyProtocol.mode)
-    // Refuse settings that break the load balancer's health check only if this run introduces the
-    // problem on an already configured host. A new host, or one that already has the problem, may
-    // be behind a load balancer with another kind of check, such as TCP.
+    // A new host, or one whose stored settings already fail `checkProblem`, may have a health check
+    // that works anyway, such as TCP. So refuse only if this run introduces the problem on a
+    // configured host.
     if let stored, stored.balancer?.checkProblem(with: stored.forDaemon()) == nil {
       problem = problem ?? balancer.checkProblem(with: configuration.settings)
     }

@@ -24,9 +24,9 @@ enum SocketUnits {
         // The daemon treats `::` as IPv6 only, but by default systemd accepts IPv4 there too.
         lines.append("BindIPv6Only=ipv6-only")
       } else if facts.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
-        // With `net.ipv6.bindv6only` set, a bare port would accept no IPv4 without this line. Leave
-        // the line out on other hosts: adding it to their existing files would reopen the sockets,
-        // and so drain the service.
+        // With the sysctl `net.ipv6.bindv6only`, systemd accepts no IPv4 on a bare port unless the
+        // unit has this line. Other hosts do not get the line, because changing their existing
+        // files would reopen the sockets, and so drain the service.
         //
         // Known limit: if that sysctl is set later, the passthrough port refuses IPv4 until
         // `vault-redirector-setup --update` has run.
@@ -37,6 +37,10 @@ enum SocketUnits {
     // `FreeBind=` lets systemd bind the sockets at boot, before the host has its addresses.
     let freeBind = "FreeBind=yes"
 
+    // Known limit: if someone deletes this drop-in, port.conf, systemd closes its descriptor of the
+    // port at a `daemon-reload`. Putting the file back by hand and reloading satisfies the
+    // diagnosis, but the service's next start would get no socket. The socket and the service must
+    // both be restarted, as `--update` does when it restores the file.
     var port = ["# Written by vault-redirector-setup, from --port and --bind.", "[Socket]"]
     port += ["ListenStream="] + listenLines(.public)
     port += ["FileDescriptorName=\(configuration.tls == nil ? "http" : "https")", freeBind]
@@ -58,14 +62,9 @@ enum SocketUnits {
 
   /// The drop-in that starts the sockets whenever the service starts.
   ///
-  /// Without `Wants=`, a restart of both units would leave the port closed, because systemd refuses
-  /// to start a socket while its service runs. `Requires=` is too strong: stopping one socket would
-  /// stop the service, and could leave it down.
-  ///
-  /// Known limit: if someone deletes the socket's drop-in, port.conf, and restores it by hand, a
-  /// `daemon-reload` is not enough. systemd has already closed its descriptor of the port, so the
-  /// next start would get no socket, although the diagnosis passes. Both units need a restart.
-  /// Restoring the file with `--update` does that.
+  /// systemd refuses to start a socket while its service runs, so restarting both units would leave
+  /// the socket stopped. With `Wants=`, the service's start opens the socket again. `Requires=` is
+  /// too strong: stopping one socket would stop the service, and could leave it down.
   private static func serviceDropIn(wanting sockets: [String], in layout: Layout) -> ManagedFile {
     let lines = [
       "# Written by vault-redirector-setup.",

@@ -23,9 +23,9 @@ struct Credentials {
   private var sources: [String: CredentialSource] = [:]
   private let host: any Host
 
-  /// Whether the path is systemd's copy of a credential, for the service or any other unit. The
-  /// service's settings are read by running a temporary unit (`UnitCopy`). A path with `%d` then
-  /// expands to that temporary unit's credentials directory.
+  /// Whether the path is systemd's copy of a credential. Any unit's directory counts, because we
+  /// read the service's settings in a temporary unit (`UnitCopy`), where `%d` expands to the
+  /// temporary unit's credentials directory.
   static func isCopy(_ path: String) -> Bool { path.hasPrefix(root) }
 
   init(on host: any Host) throws(CommandError) {

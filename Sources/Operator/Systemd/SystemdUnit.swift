@@ -105,7 +105,6 @@ struct SystemdUnit: Equatable {
     (properties["Listen"] ?? []).map { String($0.prefix { $0 != " " && $0 != "%" }) }
   }
 
-  /// The TCP ports among a socket unit's addresses.
   var tcpPorts: [UInt16] {
     zip(listenAddresses, properties["Listen"] ?? []).compactMap { address, line in
       let isIP = address.first == "[" || address.first?.isNumber == true

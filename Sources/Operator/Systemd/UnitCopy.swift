@@ -12,8 +12,8 @@ struct UnitCopy {
     "Environment", "EnvironmentFile", "PassEnvironment", "UnsetEnvironment",
   ]
 
-  /// Drop-in lines that keep the temporary unit and its sockets from rebooting the host when they
-  /// fail. The service's unit, or a drop-in for all units, may set such an action.
+  /// Drop-in lines that turn off actions such as `FailureAction=reboot` for the temporary unit and
+  /// its sockets. The service's unit, or a drop-in for all units, may set such an action.
   ///
   /// Known limit: an `OnFailure=` or `OnSuccess=` in a drop-in for all services or sockets still
   /// runs.
@@ -76,13 +76,14 @@ struct UnitCopy {
   /// The temporary unit's `NFTSet=` entries, which let it through the same firewall rules as the
   /// service.
   ///
-  /// While the service has a process, the `user:` and `group:` entries are left out. Both units
-  /// have the same user and group, which are then already in the nftables sets. With those entries,
-  /// systemd would remove them from the sets when the temporary unit ends, and cut off the service.
+  /// When a unit ends, systemd removes its `user:` and `group:` entries from the nftables sets. The
+  /// service has the same user and group, so the firewall would then block it. These entries are
+  /// therefore left out while the service has a process. They are in the sets already.
   ///
   /// Known limits, each until the service's next restart:
   ///
-  /// - If the service starts while a temporary unit has those entries, it is cut off in that way.
+  /// - If the service starts while a temporary unit has those entries, the firewall blocks the
+  ///   service once that unit ends.
   /// - If `User=` has changed since the service started, the firewall blocks the temporary unit.
   private var firewallEntries: [String] {
     let lines = original.values(of: "NFTSet")
@@ -157,14 +158,14 @@ struct UnitCopy {
 
   /// More lines for the `oneShot` drop-in, for a copy that shares the service's directories.
   var sharingDirectories: [String] {
-    // Run as the service's user. Units that name the same dynamic user share it. With another user,
-    // systemd would change the owner of the service's directories.
+    // Run as the service's user, or systemd would change the owner of the service's directories.
+    // This works for a dynamic user too, because units that give the same name share that user.
     var lines = ["User=\(service["User"])", "Group=\(service["Group"])"]
     // Keep systemd from removing the service's runtime directory when the copy ends.
     lines.append("RuntimeDirectoryPreserve=yes")
-    // With a dynamic user, systemd moves a preserved runtime directory to /run/private. That must
-    // not happen to a service that does not preserve the directory itself. In that case, drop
-    // `RuntimeDirectory=`, and get write access through `ReadWritePaths=` instead.
+    // With a dynamic user, the line above would make systemd move the directory to /run/private. So
+    // if the service itself does not preserve the directory, the copy clears `RuntimeDirectory=`,
+    // and gets write access through `ReadWritePaths=` instead.
     if service["RuntimeDirectoryPreserve"] == "no" {
       lines.append("RuntimeDirectory=")
       lines += service.words("RuntimeDirectory").map { "ReadWritePaths=-/run/\($0)" }

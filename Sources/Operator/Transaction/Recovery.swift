@@ -16,8 +16,8 @@ struct Recovery {
   func run() throws(CommandError) -> Bool {
     let hasRolledBack = try clearJournal()
     // A sync may have reported the left-over journal in the refusals file, so remove that report
-    // now. The caller will write its own journal at the same path, and the report would seem to be
-    // about that new journal.
+    // now. Otherwise the report would seem to be about the caller's new journal, which gets the
+    // same path.
     host.endRefusalOfJournal()
     return hasRolledBack
   }
@@ -28,9 +28,9 @@ struct Recovery {
       return true
     }
     if host.exists(Journal.Phase.staged.path(in: host.layout)) {
-      // In the `staged` phase no rollback is needed, so an unreadable journal can simply be
-      // removed. A journal that a crash cut short leaves no temporary files either, since it is
-      // written first.
+      // The `staged` phase needs no rollback, so an unreadable journal can simply be removed. If a
+      // crash cut the journal short, there are no temporary files to clean up, because they are
+      // written after the journal.
       let journal = (try? journal(.staged)) ?? Journal(files: [], service: nil)
       try Rollback(of: journal, on: host).cleanUp()
     }

@@ -4,11 +4,10 @@ struct ServiceState: Codable, Equatable {
   var enabled: [String]
   /// The started units, in the order in which they start.
   var started: [String]
-  /// systemd's invocation ID of the service's process. Moving to this state can keep that process
-  /// running. Nil if the service is not active, or to force a restart.
+  /// systemd's invocation ID of the service's process. A transition to this state can skip the
+  /// restart if that process still runs. Nil if the service is not active, or to force a restart.
   var process: String?
 
-  /// The current state of `units`.
   init(of units: [SystemdUnit]) {
     func names(_ isIncluded: (SystemdUnit) -> Bool) -> [String] {
       SystemdUnit.managed.filter { name in units.contains { $0.name == name && isIncluded($0) } }

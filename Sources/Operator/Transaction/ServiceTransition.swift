@@ -31,8 +31,8 @@ struct ServiceTransition: Equatable {
     let present = ServiceState(of: units)
     let hasSameSockets =
       present.started.filter { $0 != service } == target.started.filter { $0 != service }
-    // If the sockets need no change, leave them open, so that clients wait there during a restart.
-    // Restart the service unless `target` keeps its current process.
+    // If the sockets need no change, leave them open, so that new connections queue during a
+    // restart. Restart the service unless the running process is `target.process`.
     if hasSameSockets, !reopensSockets, target.started.contains(service) {
       return target.process != nil && target.process == present.process
         ? [] : [["restart", service]]

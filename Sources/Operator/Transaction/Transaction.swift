@@ -202,7 +202,6 @@ final class Transaction {
 }
 
 extension Host {
-  /// Prints and runs each `systemctl` command.
   func runCommands(_ commands: [[String]]) throws(CommandError) {
     for words in commands {
       say("systemctl \(words.joined(separator: " "))")
