@@ -127,8 +127,9 @@ package struct DaemonConfiguration {
     return sha256Text(bytes.span)
   }
 
-  /// The setup command sets this variable if the client port is configured only in the socket unit.
-  /// A daemon that gets no client socket then exits with 71, instead of listening on port 8080.
+  /// The setup command sets this variable, because it configures the client port only in the socket
+  /// unit. A daemon that gets no client socket then exits with 71, instead of listening on port
+  /// 8080.
   ///
   /// The name lacks the prefix `VAULT_REDIRECTOR_`, because a variable with that prefix is refused
   /// unless it names an option.

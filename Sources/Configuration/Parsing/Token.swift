@@ -61,8 +61,8 @@ struct Token {
 
   private func acceptsValue(_ next: String) -> Bool {
     if Self.isOption(next) { return false }
-    // A boolean's value is optional, so the next word may be Consul's address instead. That address
-    // always has a colon.
+    // If a flag's value is optional, the next word may be Consul's address or an `@FILE` instead.
+    // That address has a colon, so a word with a colon is not taken as the value.
     return switch flag.kind {
     case .counter: false
     case .boolean: Boolean(argument: next) != nil

@@ -86,9 +86,10 @@ struct ClusterCheck: DiagnosticCheck {
 
   /// A note that a running daemon may still have a target, although the diagnosis found none.
   ///
-  /// With probes, a daemon keeps its target when that node goes into Consul maintenance. The
-  /// diagnosis has no earlier target, so it does not probe that node, and cannot tell whether it is
-  /// active. Without probes, a daemon drops such a target too, so the note is empty.
+  /// With probes, a daemon keeps a target that is still active when it goes into Consul
+  /// maintenance. The diagnosis has no earlier target, so it does not probe that node, and cannot
+  /// tell whether it is active. Without probes, a daemon drops such a target too, so the note is
+  /// empty.
   private var maintenanceNote: String {
     guard table.status.isVerified, !table.nodesInMaintenance.isEmpty else { return "" }
     let names = table.nodesInMaintenance.joined(separator: " or ")
