@@ -1,7 +1,6 @@
 import Discovery
 
-/// A setting that an environment variable of the Consul or Vault CLI can give. Its *spellings* are
-/// its flag and its variables.
+/// A setting that an environment variable of the Consul or Vault CLI can give.
 package struct ClientSetting: Sendable {
   fileprivate enum Use { case consul, probes, probesOrTLS }
 
@@ -22,8 +21,8 @@ package struct ClientSetting: Sendable {
       ClientSetting(variables: ["BAO_" + $0, "VAULT_" + $0], use: .probes)
     }
     return consul + vault + [
-      // The token and the token file are separate settings. If they were one, an admin's own token,
-      // left in a shell, could replace the configured file.
+      // List the token apart from the token file. If they were one setting, a token left in an
+      // admin's shell could replace the configured file.
       ClientSetting(
         variables: ["CONSUL_HTTP_TOKEN"], use: .consul, unless: "CONSUL_HTTP_TOKEN_FILE"),
       ClientSetting(variables: AuthoritySource.consulVariables, use: .consul),

@@ -73,7 +73,8 @@ package enum Command {
     }
   }
 
-  /// Reads the TLS settings towards Vault for `--diagnose`. Discovery reads them only if it probes.
+  /// Reads the TLS settings towards Vault for `--diagnose`. `configuration` lacks them unless
+  /// probes are on.
   private static func vaultSecurity(
     _ options: Options, _ configuration: DaemonConfiguration
   ) throws(CommandError) -> OutboundSecurity {

@@ -43,7 +43,8 @@ package struct ConfigurationCheck {
       configuration = try DaemonConfiguration(options, settings: settings)
     } catch {
       add(error)
-      // Only the first error is thrown, so check the discovery options separately for another.
+      // `DaemonConfiguration` stops at its first error, so check the discovery options separately
+      // to report a second.
       let environment = Environment(settings.environment)
       do { _ = try DiscoveryConfiguration(options, environment: environment) } catch { add(error) }
     }

@@ -8,8 +8,9 @@ extension DiscoveryConfiguration {
     let probes = options.probes
     if let (option, urls) = probes.direct {
       if options.consul.consulHostPort != nil {
-        // systemd sets `INVOCATION_ID`. Under systemd, Consul's address may come from the unit's
-        // default `OPTIONS=`, which the operator may never have seen. So the remedy points there.
+        // Under systemd, which sets `INVOCATION_ID`, Consul's address may come from the unit's
+        // default `OPTIONS=`. The operator may never have seen that default, so the remedy names
+        // it.
         let remedy =
           environment["INVOCATION_ID"] == nil
           ? "remove one of them"
@@ -55,8 +56,9 @@ extension DiscoveryConfiguration {
 
 extension Settings {
   /// A digest of the options that decide which nodes are found, and by which URLs. The state file
-  /// stores the digest, because state that was saved with other options could lead to another
-  /// cluster. So the algorithm, 64-bit FNV-1a, is part of that file's format.
+  /// stores the digest to detect state that was saved with other options, and could lead to another
+  /// cluster. Because the digest is stored, its algorithm (64-bit FNV-1a) is part of that file's
+  /// format.
   func discoveryDigest(_ options: Options, _ environment: Environment) -> String {
     let flags: [OptionKey] = [
       .consulHostPort, .vaultAddr, .vaultSeed, .service, .datacenter,

@@ -2,7 +2,7 @@ package import Sys
 
 /// Where a listener gets its socket: from an address to bind, or by socket activation.
 package struct Endpoint {
-  /// The raw value is in the log.
+  /// The raw value names the listener in the log.
   package enum Name: String, CaseIterable {
     case `public`, passthrough, admin, health
   }

@@ -1,7 +1,8 @@
 import TLS
 
 /// Starts OpenSSL without its exit handler, which would free memory that other threads still use.
-/// Call this before anything uses OpenSSL, or libcurl would start OpenSSL with that handler.
+/// Call this before anything uses OpenSSL, because libcurl would otherwise start OpenSSL with that
+/// handler.
 package func requireOpenSSL() throws(CommandError) {
   guard isOpenSSLStarted else {
     throw CommandError(

@@ -21,8 +21,8 @@ struct Requirement {
 
   static func all(_ options: Options, environment: [String: String]) -> [Requirement] {
     let sockets = ActivatedSocket.all(environment: environment)
-    // systemd passes its sockets only to `ExecStart=`. So `--check-config` in `ExecStartPre=` must
-    // assume that there may be a passthrough socket.
+    // In `ExecStartPre=`, `--check-config` cannot see systemd's sockets, which only `ExecStart=`
+    // gets. Assume that there may be a passthrough socket, to avoid a false warning.
     let areSocketsHidden = options.commands.checkConfig && environment["INVOCATION_ID"] != nil
     let mayHaveRelaySocket = areSocketsHidden || sockets.contains { $0.name == "passthrough" }
     var all = ofDiscovery(options)
@@ -131,8 +131,9 @@ struct Requirement {
     ]
   }
 
-  /// An activated socket overrides its listener's flags. An ignored address is an error, because it
-  /// was meant to restrict who can connect. An ignored port is only a warning.
+  /// A listener that gets its socket from systemd ignores its flags. Setting its address is an
+  /// error, because the address was meant to restrict who can connect. Setting `--port` is only a
+  /// warning.
   private static func ofActivatedSocket(_ socket: ActivatedSocket) -> Requirement? {
     let addressFlags: [String: OptionKey] = [
       "https": .bind, "http": .bind, "admin": .admin, "health": .healthListen,

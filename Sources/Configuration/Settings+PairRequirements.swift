@@ -1,8 +1,8 @@
 import Discovery
 package import TLS
 
-/// What the service's settings require of a pair. A renewal must be checked even if the settings
-/// are invalid or name unreadable files, so this does not use `DaemonConfiguration`.
+/// What the service's settings require of a pair. This avoids `DaemonConfiguration`, which fails if
+/// the settings are invalid or name unreadable files. A renewal must be checked even then.
 extension Settings {
   /// The requirements for the pair whose chain is at `path`. Invalid settings count as absent.
   ///

@@ -5,8 +5,8 @@ extension DaemonConfiguration {
   /// The first line of the log: every setting in effect, by origin. Secrets are shown as `***`.
   /// Addresses need no masking, since validation has refused any with a password or a query.
   package var startupLine: LogLine {
-    // Allow a long line, so that lists are not truncated. Such a write may not be atomic, but no
-    // other thread writes to the log yet.
+    // Allow a long line, so that lists are not truncated. A long write may not be atomic, which is
+    // harmless, because no other thread writes to the log yet.
     var line = LogLine(
       logFormat, level: .info, .starting,
       message: "starting with these settings; all others have their defaults", bytesMax: 65_536)

@@ -14,8 +14,8 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   // Found by `try-restart`, as the service.
   case credentials
   case nextWouldNotServe(String)
-  /// The next settings have no drain delay, so `try-restart` skips discovery. With such settings, a
-  /// plain stop is as fast as a quick restart.
+  /// The next settings have no drain delay, so a quick restart would save no time. `try-restart`
+  /// then skips discovery.
   case noDrainDelay
 
   /// `check-restart` or `try-restart` could not write its marker file.
@@ -29,9 +29,8 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   /// The daemon is already draining, and a load balancer may have noticed.
   case drainHasBegun
 
-  /// The start of the log line. It avoids the word "drain", because a stop drains only if the
-  /// running daemon has a `--drain-delay`. The `ExecStop=` commands cannot see that daemon's
-  /// settings.
+  /// The start of the log line. It avoids the word "drain", because the `ExecStop=` commands cannot
+  /// tell whether the running daemon has a `--drain-delay`. Without one, the daemon does not drain.
   package static let heading = "this restart is a plain stop and start"
 
   package var description: String {

@@ -28,7 +28,8 @@ package struct Refusals: Equatable, Sendable {
   }
 
   /// Reads the file. If it is unreadable or has another version, the result is one line that says
-  /// so. Such a file still makes the unit's reload fail, and an empty result would hide the cause.
+  /// so. Such a file makes the unit's reload fail, and without that line the operator would not see
+  /// why.
   package init(readFrom path: String) {
     do {
       let lines = try FileContents(path: path, bytesMax: 64 << 10).text.split(separator: "\n")

@@ -2,8 +2,8 @@ package import Configuration
 import Sys
 
 /// The entry point of `vault-redirector --operator NAME ARGUMENTS...`, which `Main` calls. The
-/// systemd units use this flag, as do the scripts such as `vault-redirector-setup`. They ship in
-/// one package with the program, so the flag is not a stable interface.
+/// systemd units use this flag, as do the scripts such as `vault-redirector-setup`. The flag need
+/// not be a stable interface, because those callers ship in the same package as the program.
 ///
 /// This module has the commands that run once and exit. They are in the folders `Setup`, `Source`
 /// (the sync), `Certificates` (the install command), `Diagnose` and `Restart`. The folders `Host`,

@@ -51,8 +51,8 @@ struct ConsulOptions: ParsableArguments {
   @Option("Interval between queries if Consul does not support blocking queries.", short: "p")
   var pollInterval = Delay(seconds: 5)
 
-  /// `--checkid` without `--select` means `check`, since selection by tag would ignore the check's
-  /// ID.
+  /// `--checkid` without `--select` means `--select check`, since selection by tag would ignore the
+  /// check's ID.
   var selector: Selector {
     if let select { return select.value }
     return checkid == nil ? .auto : .check

@@ -39,7 +39,7 @@ struct FailoverOptions: ParsableArguments {
   }
 
   /// `--stale-limit`, raised to at least 2 s unless it is 0. A shorter limit could expire between
-  /// two of Consul's blocking queries, each of which lasts up to half of the limit.
+  /// two responses to blocking queries, although Consul works.
   var effectiveStaleLimit: Duration {
     staleLimit.value == .zero ? .zero : max(staleLimit.value, .seconds(2))
   }

@@ -10,8 +10,8 @@ struct ProbeOptions: ParsableArguments {
       """)
   var verifyTarget = false
 
-  /// The URLs should be the nodes' own listeners. An agent or a proxy in between can hide for 5 s
-  /// that a node is sealed.
+  /// The URLs should be the nodes' own listeners, because an agent or a proxy in between can hide
+  /// for 5 s that a node is sealed.
   @Option(
     "Probe these Vault nodes instead of querying Consul; a list. A name with several addresses, "
       + "such as a headless service, is one node per address.", valueName: "url")

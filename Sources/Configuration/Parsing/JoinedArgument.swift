@@ -16,8 +16,9 @@ struct JoinedArgument {
     self.init(arguments)
   }
 
-  /// Examines arguments that the parser has rejected, and so needs less evidence. An option without
-  /// `=` counts as joined if any word follows it in the same argument, as in `"-S 127.0.0.1:8500"`.
+  /// Like `init(withLaterOption:)`, but for arguments that the parser has rejected. Here an option
+  /// without `=` also counts as joined if any word follows it in the same argument, as in
+  /// `"-S 127.0.0.1:8500"`.
   init?(invalid arguments: ArraySlice<String>) {
     let words = Self.words(of: arguments.first ?? "")
     guard words.count > 1, Self.isOption(words[0]), !words[0].contains("=") else {
@@ -41,9 +42,9 @@ struct JoinedArgument {
       + "instead of ${OPTS}"
   }
 
-  /// Replaces the error's message, which may quote a secret, with `explanation`. The argument may
-  /// not be joined after all. So this appends the original cause, if that can be described without
-  /// quoting the value.
+  /// Replaces the error's message, which may quote a secret, with `explanation`. In case the
+  /// argument was not joined after all, this appends the original cause, if that can be described
+  /// without quoting the value.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
     explained.message = explanation
@@ -60,9 +61,9 @@ struct JoinedArgument {
     }
   }
 
-  /// The option in the first word, if that option is unknown; otherwise nil. This parses the word
-  /// alone, because the parser reports an unknown option even for valid options that are joined, as
-  /// in `"-S -v"` or `"--poll 7"`.
+  /// The name of the first word's option if the parser does not know it, and otherwise nil. The
+  /// word is parsed alone, because a whole argument such as `"-S -v"` or `"--poll 7"` would count
+  /// as unknown although its options are valid.
   private var unknownOption: String? {
     var words: ArraySlice = [firstWord]
     do {

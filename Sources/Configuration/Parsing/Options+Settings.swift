@@ -5,8 +5,8 @@ extension Options {
   /// in a debug build each parse validates all declarations many times.
   private static let defaults = try? Options.parse([])
 
-  /// Builds the options from error-free settings. Adds a warning to `settings` for each setting
-  /// that has no effect, or throws; see `Requirement`.
+  /// Builds the options from error-free settings. A setting that has no effect adds a warning to
+  /// `settings`, or throws; see `Requirement`.
   init(_ settings: inout Settings) throws(CommandError) {
     try self.init(assigning: settings.all)
     let requirements = Requirement.all(self, environment: settings.environment)

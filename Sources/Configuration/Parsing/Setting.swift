@@ -100,8 +100,9 @@ private struct WrittenValue {
   }
 
   func invalid(_ item: String, expected: String, hint: String?) -> CommandError {
-    // A text with `@` may be a URL with a password, which `quoted` hides by looking for the `@`. A
-    // comma in the password would give an item without the `@`, so quote the whole text instead.
+    // If the text has an `@`, it may be a URL with a password, so pass the whole text to `quoted`.
+    // `quoted` finds a password by its `@`, and would miss the part that a comma in the password
+    // has split off.
     let shown = quoted(text.contains("@") ? text : item)
     let remedy = leftoverSyntax(in: text) ?? hint
     return .usage(key, "expected \(expected), got \(shown)" + (remedy.map { "; \($0)" } ?? ""))

@@ -19,8 +19,8 @@ package struct Settings {
   package private(set) var all: [Setting] = []
   private(set) var errors: [CommandError] = []
   /// The error for a `VAULT_REDIRECTOR_*` variable that is unknown or empty, or has an invalid
-  /// boolean or count. Unlike other errors, it gives the exit code `usage` even with
-  /// `--check-config`.
+  /// boolean or count. With `--check-config`, this error gives the exit code `usage`, while others
+  /// give `configuration`.
   private(set) var environmentError: CommandError?
   package private(set) var warnings: [String] = []
   package let environment: [String: String]

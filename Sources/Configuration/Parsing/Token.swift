@@ -27,8 +27,8 @@ struct Token {
     return tokens
   }
 
-  /// Whether a word looks like an option. `-1` and `-----BEGIN` count as values. The error for such
-  /// a word then names the flag that it follows, instead of an unknown option.
+  /// Whether a word looks like an option. `-1` and `-----BEGIN` count as values, so that
+  /// `--port -1` is reported as an invalid port rather than an unknown option.
   static func isOption(_ word: String) -> Bool {
     if word.prefix(2).contains(where: isTypographicDash) { return true }
     guard word.hasPrefix("-"), word != "-" else { return false }

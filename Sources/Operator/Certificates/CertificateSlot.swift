@@ -20,7 +20,6 @@ struct CertificateSlot: Equatable {
   var isKeyCredential = false
 
   var paths: [String] { [chain, key] }
-  /// The paths as prose, for a message.
   var files: String { chain == key ? chain : "\(chain) and \(key)" }
 
   /// The slot in which to install a new certificate. If the service has several, this is the slot
@@ -84,7 +83,7 @@ struct CertificateSlot: Equatable {
   }
 
   /// The path at which to write the file that the service reads at `path`. Links to directories are
-  /// resolved, because root does not write through a link that another user could have made.
+  /// resolved here, because root's write would refuse a link that another user could have made.
   ///
   /// - Throws: If the file is outside /etc/vault-redirector.
   private static func destination(of path: String, on host: any Host) throws(CommandError) -> String

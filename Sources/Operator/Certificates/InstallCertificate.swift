@@ -7,10 +7,9 @@ import TLS
 ///
 /// This folder has the steps of replacing a pair, some of which a sync and the setup command share.
 /// `CertificateSlot` picks the paths, `ReplacementCheck` checks the pair, `PairInstallation` plans
-/// the writes, and `ReadTrial` tests that the service can read the result. In this folder:
+/// the writes, and `ReadTrial` tests that the service can read the result.
 ///
-/// - The *key's group* is `Layout.group`, through which the service normally reads its files.
-/// - A *wrapper* is a program that `ExecStart=` runs in order to start the daemon.
+/// A *wrapper* is a program that `ExecStart=` runs in order to start the daemon.
 ///
 /// Known limits: in these cases the command can succeed without a warning, although the service
 /// keeps its old certificate or cannot start again.
@@ -140,8 +139,8 @@ struct InstallCertificate {
           "warning: \(service.name) has changed on disk, and the files' access follows the unit that "
             + "systemd has loaded; \(Self.stepsAfterUnitChange)")
       }
-      // If this command creates a file, only warn when the service cannot read the pair. The
-      // operator's script may set the new file's permissions afterwards.
+      // If this command creates a file, only warn when the service cannot read the pair, because
+      // the operator's script may set the new file's permissions afterwards.
       let isBinding = refusesUnreadable && !installation.createsFile
       let trial = ReadTrial(
         service: service, installation: installation, isBinding: isBinding, host: host)
@@ -153,9 +152,9 @@ struct InstallCertificate {
         "\(link) was a symbolic link, and is now a file: later changes of its target no longer reach "
           + "the service")
     }
-    // Print the serial number, so that the operator notices a wrong certificate. For example, the
-    // operator may install the `~` backups to undo a rotation that was in fact rejected. That
-    // undoes the rotation before it instead.
+    // Print the serial number, so that the operator notices a wrong certificate. For example, a
+    // rejected rotation leaves the `~` backups unchanged. An operator who installs them to undo
+    // that rotation goes back one certificate too far.
     if let leaf = CertificateFacts.ofLeaf(in: chain) {
       host.say("serial=\(leaf.serial), valid until \(WallClock.text(leaf.notAfter))")
     }
@@ -195,8 +194,8 @@ struct InstallCertificate {
 
   /// The arguments and environment of the service's next start, or nil if they cannot be read.
   ///
-  /// A failure is only a warning. Even if the unit is broken, its daemon may still be running with
-  /// a certificate that needs renewing.
+  /// A failure is only a warning, because a broken unit's daemon may still be running with a
+  /// certificate that needs renewing.
   private func serviceInvocation() -> Invocation? {
     do {
       if let expanded = try host.expandedInvocation() { return expanded }

@@ -55,9 +55,8 @@ struct PairInstallation {
 
     let isInstalled = files.allSatisfy { $0.old?.bytes == $0.newBytes }
     if isInstalled {
-      // The pair is already installed, so rewrite a file only to give it `Layout.group` and mode
-      // 640. That would not help a service outside the group, so skip the files that keep their
-      // permissions.
+      // The pair is already installed, so the only reason to rewrite a file is to restore
+      // `Layout.group` and mode 640. Skip the files that are meant to have other permissions.
       files.removeAll { $0.keepsAccess || $0.newPermissions != nil }
       if files.allSatisfy({ host.isReadableByService($0.path) }) { return }
     } else if host.canLoad(slot) {

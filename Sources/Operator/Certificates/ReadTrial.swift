@@ -43,8 +43,8 @@ struct ReadTrial {
     if installation.pathsToTry.isEmpty { return [] }
     let denied: [String]?
     do { denied = try deniedPaths() } catch {
-      // The trial could not run, which is just a warning. Even if the unit is broken, its daemon
-      // may still be running and need the renewal.
+      // Only warn if the trial cannot run, because a broken unit's daemon may still be running and
+      // need the renewal.
       return ["cannot try the files as the service: \(error)"] + untriedWarnings
     }
     guard let denied else { return untriedWarnings }
@@ -71,8 +71,8 @@ struct ReadTrial {
     let denied = zip(installedPaths, codes).filter { _, code in code == EACCES }.map { path, _ in
       path
     }
-    // Any error but EACCES means that the trial itself has failed. For example, a sandbox that
-    // mounts single files hides the staged files.
+    // Any error but EACCES means that the trial itself has failed. For example, if the sandbox
+    // mounts only the installed files, the trial cannot find the staged files beside them.
     if denied.isEmpty, let index = codes.firstIndex(where: { $0 != 0 }) {
       throw CommandError(
         exitCode: .osError,
@@ -88,8 +88,8 @@ struct ReadTrial {
     }
   }
 
-  /// The remedy is to add the service to `Layout.group`. Repeating the install command then gives
-  /// the files that group, and the restart puts the daemon in the group.
+  /// The remedy has three steps: add `Layout.group` to the unit, repeat the install command to give
+  /// the files that group, and restart to put the daemon in the group.
   private var remedy: String {
     "add SupplementaryGroups=\(host.layout.group) to the unit, "
       + InstallCertificate.stepsAfterUnitChange

@@ -40,9 +40,9 @@ struct ReplacedFile {
     }
   }
 
-  /// Protects a private key that goes into a file that had no key before, such as a placeholder. If
-  /// that file keeps its permissions, it loses its ACL and the access of "others". Those users
-  /// could read the old content, but are not meant to read a key.
+  /// Protects a private key that goes into a file that had no key before, such as a placeholder.
+  /// Users who could read the old content are not meant to read a key. So if the file keeps its old
+  /// permissions, this removes the ACL and the access of "others" from them.
   mutating func protectFirstKey() {
     guard let old, let newPermissions, !containsPrivateKey(old.bytes) else { return }
     setPermissions(to: newPermissions.ownerAndGroupOnly, because: "it had no private key before")
@@ -52,8 +52,8 @@ struct ReplacedFile {
   /// The chain's own permissions are often world-readable, and would expose the key.
   mutating func protectKey(like keyFile: ReplacedFile) {
     guard containsPrivateKey(newBytes) else { return }
-    // A key's file that keeps its permissions may have a loose mode, and rely on a private
-    // directory. So a chain in another directory gets only the owner's bits of that mode.
+    // If the key's file keeps its old mode, that mode may be safe only in its private directory. So
+    // if the chain is in another directory, let only the owner read it.
     let isBeside = parentDirectory(of: path) == parentDirectory(of: keyFile.path)
     let permissions = isBeside ? keyFile.newPermissions : keyFile.newPermissions?.ownerOnly
     setPermissions(to: permissions, because: "the new chain's file has a private key")
@@ -61,8 +61,9 @@ struct ReplacedFile {
 
   /// Sets `newPermissions`. If they differ from the old permissions, `obstacle` gets `reason`.
   ///
-  /// Owner root with mode 600 is replaced by the default permissions. A rollback trusts any journal
-  /// with that owner and mode, so another user could forge a journal by renaming such a file.
+  /// If `permissions` are root's with mode 600, the file gets the defaults instead. Otherwise
+  /// another user could rename the file to forge a journal, since a rollback trusts any journal
+  /// with that owner and mode.
   private mutating func setPermissions(to permissions: Permissions?, because reason: String) {
     newPermissions = permissions?.isRootsPrivate == true ? nil : permissions
     let isKept = newPermissions != nil && newPermissions == old?.permissions

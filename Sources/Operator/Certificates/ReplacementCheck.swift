@@ -84,8 +84,8 @@ struct ReplacementCheck {
   private mutating func report(_ decision: PairDecision) {
     actions.append(decision.action)
     lines += decision.warnings.map { "warning: \($0)" }
-    // `wait` means that the pair will soon be valid, and that a certbot or lego hook installs it.
-    // Its faults are then only warnings.
+    // A certbot or lego hook installs a pair that will soon be valid (`wait`), so report that
+    // pair's faults as warnings.
     var isPairRejected = true
     if case .wait = decision.action { isPairRejected = false }
     let faults = decision.objections + decision.tolerated

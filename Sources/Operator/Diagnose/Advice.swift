@@ -98,7 +98,7 @@ struct Advice: Codable, Equatable {
 
 extension Advice {
   /// The advice on a passthrough setting. Each remedy changes both Vault and the redirectors. It
-  /// says which to change first, because requests would fail in the wrong order.
+  /// says which to change first, because the wrong order would make requests fail.
   init(_ tradeOff: PassthroughTradeOff) {
     switch tradeOff {
     case .noProxyHeader:

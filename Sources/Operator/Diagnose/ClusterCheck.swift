@@ -58,7 +58,7 @@ struct ClusterCheck: DiagnosticCheck {
 
   private var clusters: [CheckResult] {
     table.status.warnings.compactMap { warning in
-      // `LocationCheck` reports this warning.
+      // Skip this warning, because `LocationCheck` reports it.
       if case .unresolvedTarget = warning { return nil }
       return .warn("cluster", warning.text, remedy: warning.remedy)
     }
@@ -86,10 +86,9 @@ struct ClusterCheck: DiagnosticCheck {
 
   /// A note that a running daemon may still have a target, although the diagnosis found none.
   ///
-  /// With probes, a daemon keeps a target that is still active when it goes into Consul
-  /// maintenance. The diagnosis has no earlier target, so it does not probe that node, and cannot
-  /// tell whether it is active. Without probes, a daemon drops such a target too, so the note is
-  /// empty.
+  /// With probes, a daemon keeps an active target that goes into Consul maintenance. The diagnosis
+  /// starts without a target, so it skips that node, and cannot tell whether the node is active.
+  /// Without probes, a daemon drops such a target too, so the note is empty.
   private var maintenanceNote: String {
     guard table.status.isVerified, !table.nodesInMaintenance.isEmpty else { return "" }
     let names = table.nodesInMaintenance.joined(separator: " or ")

@@ -8,7 +8,8 @@ import Sys
 /// Two faults of the node's certificate are only warnings:
 ///
 /// - An unknown CA, if no CA is configured.
-/// - Another name, if `VAULT_TLS_SERVER_NAME` is set and clients can use the passthrough port.
+/// - A certificate for another name, if `VAULT_TLS_SERVER_NAME` is set and clients can use the
+///   passthrough port.
 struct LocationCheck: DiagnosticCheck {
   /// A reserved name (RFC 6761) to send as `Host`, to detect a proxy that routes by that header. A
   /// proxy has no route for the name, while Vault accepts any name.
@@ -50,8 +51,8 @@ struct LocationCheck: DiagnosticCheck {
       let remedy = "add the name to DNS, or \(otherTarget)"
       return [.fail("location_address", "cannot resolve \(error.reason)", remedy: remedy)]
     case .success(var addresses):
-      // This host's /etc/hosts may map the target's name to loopback, which remote clients would
-      // not see. So if the name resolves only to loopback, first try the address that the probes
+      // If the target's name resolves only to loopback, this host's /etc/hosts may be the cause,
+      // and remote clients would get the real address. So first try the address that the probes
       // use.
       let probed = table.status.targetAddresses.first.flatMap {
         SocketAddress(numeric: $0, port: 0)

@@ -62,9 +62,9 @@ struct MemberCheck {
     }
   }
 
-  /// The remedy for a node whose state is unknown. A node is not probed if its address or its
-  /// Consul entry excludes it. For such a node, the remedy fixes the exclusion rather than the
-  /// network.
+  /// The remedy for a node whose state is unknown. The cause may be that the node is excluded for
+  /// its address or its Consul entry, and so was not probed. The remedy then fixes the exclusion
+  /// rather than the network.
   private var unknownRemedy: String {
     switch node.exclusion {
     case .address:

@@ -28,8 +28,8 @@ struct PassthroughCheck: DiagnosticCheck {
       return (address, judge(trial, at: address))
     }
     let (address, result) = results.first { $0.1.status == .ok } ?? results[0]
-    // Collect the nodes' names that resolve to loopback, since Vault takes a client that is relayed
-    // there for a local client. Standbys count too, as any may become active.
+    // Collect the nodes' names that resolve to loopback. If a remote client is relayed over
+    // loopback, Vault mistakes it for a local client. Standbys count too, as any may become active.
     var hosts = Set(table.loopbackHosts.values)
     if address.isLoopback, node.target.dependsOnResolver { hosts.insert(node.target.host) }
     guard hasRemoteClients else { return [result] }

@@ -7,8 +7,9 @@ struct ServiceCheck {
   /// How long to wait for a daemon that has just started to find its target. The diagnosis gives
   /// its own discovery the same time.
   private static let targetWaitSeconds = 15
-  /// How long to wait for the daemon to accept corrected TLS files. It loads files once they have
-  /// stopped changing, and reports its status each second.
+  /// How long to wait for the daemon to accept corrected TLS files. The wait allows for two delays:
+  /// the daemon loads files only once they have stopped changing, and reports its status once a
+  /// second.
   private static let reloadWaitSeconds = 3
 
   let host: any Host

@@ -13,8 +13,8 @@ import Sys
 /// - A temporary copy of the service's unit (`UnitCopy`) runs `--diagnose`, with the service's
 ///   user, sandbox and settings. Each `DiagnosticCheck` runs there.
 ///
-/// The service's socket units are copied too, if they are active, enabled or a dependency. So a
-/// flag that conflicts with a socket fails as it would at a start.
+/// The service's socket units are copied too, if they are active, enabled or a dependency. That
+/// lets the diagnosis notice a flag that conflicts with a socket, as a real start would.
 ///
 /// Known limits:
 ///
@@ -98,9 +98,9 @@ struct ServiceDiagnosis {
 
   /// The remedy for a failed socket check: a restart, with a caution.
   ///
-  /// If someone has changed the socket's port by mistake, a restart would leave the clients' port
-  /// closed. So the caution says to restore the settings first. The restart is still needed
-  /// afterwards, because systemd closed its listening socket when it loaded the mistake.
+  /// If someone has changed the socket's port by mistake, a restart would listen on the wrong port.
+  /// So the caution says to restore the settings first. That alone is not enough, because systemd
+  /// closed its listening socket when it loaded the wrong settings.
   private func restartRemedy(for socket: SystemdUnit, of service: SystemdUnit) -> String {
     let restart =
       "systemctl stop \(service.name) && systemctl restart \(socket.name) \(service.name)"

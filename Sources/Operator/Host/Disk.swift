@@ -35,8 +35,9 @@ struct Disk {
     return ExistingFile(bytes: file.copiedBytes, permissions: permissions)
   }
 
-  /// See `Host.readCheckingOwner`. The owner alone proves nothing, because root makes backups of
-  /// files that another user wrote. Such a backup does not get mode 600, so check the mode too.
+  /// See `Host.readCheckingOwner`. Root's backups can contain bytes that another user wrote, so the
+  /// owner alone proves nothing. The mode tells such backups apart, because they do not get mode
+  /// 600.
   static func readCheckingOwner(_ path: String) throws(CommandError) -> (
     bytes: [UInt8], isTrusted: Bool
   )? {

@@ -8,8 +8,9 @@ struct FileContent: Equatable {
     /// Mode 640 with `Layout.group`. The file inherits its directory's default ACL, which some
     /// services need in order to read it.
     case service
-    /// Like `service`, but without an ACL, for backups. The backup of a symbolic link has the bytes
-    /// of the linked file. The users in the directory's ACL may have no right to read those bytes.
+    /// Like `service`, but without the directory's ACL, for backups. A symbolic link's backup
+    /// contains the linked file's bytes, so inheriting the ACL could expose those bytes to new
+    /// users.
     case keyGroupOnly
     /// Exactly these permissions. The directory's default ACL is not inherited.
     case exactly(Permissions)
@@ -23,8 +24,8 @@ struct FileContent: Equatable {
 /// another user could replace the file between two opens.
 struct ExistingFile {
   let bytes: [UInt8]
-  /// Nil if the path is a symbolic link. The linked file may have a loose mode, and rely on a
-  /// private directory. A copy elsewhere must not get that mode.
+  /// Nil if the path is a symbolic link. The linked file's mode may be safe only in a private
+  /// directory, so a copy elsewhere must not get that mode.
   let permissions: Permissions?
 }
 
@@ -35,9 +36,9 @@ struct Permissions: Equatable {
   let mode: UInt32
   var acl: ACL?
 
-  /// Whether the file is root's, with mode 600. `Recovery` trusts a journal that has these
-  /// permissions. So root must not give them to a file with another user's bytes. That user could
-  /// forge a journal by renaming the file.
+  /// Whether the file is root's, with mode 600. A file with another user's bytes must not get these
+  /// permissions. That user could rename the file to forge a journal, because `Recovery` trusts any
+  /// journal with these permissions.
   var isRootsPrivate: Bool { owner == 0 && mode == 0o600 }
 
   /// These permissions without the ACL, and without any access for other users.

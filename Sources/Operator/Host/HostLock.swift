@@ -4,9 +4,9 @@ import Sys
 /// The lock that a command holds while it changes the host. The packages create its file at boot,
 /// through tmpfiles.d(5).
 ///
-/// flock(2) needs only read access. So the install command can take the lock where /run is
-/// read-only, or as a non-root member of `Layout.group`. Any member of that group can therefore
-/// delay a command by holding the lock. Other users cannot open the file.
+/// The install command can take the lock even where /run is read-only, or as a non-root member of
+/// `Layout.group`, because flock(2) needs only read access. The cost is that any member of that
+/// group can delay a command by holding the lock. Other users cannot open the file.
 struct HostLock: ~Copyable {
   static let path = "/run/vault-redirector.lock"
   private static let mode: mode_t = 0o640

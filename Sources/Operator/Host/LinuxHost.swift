@@ -15,7 +15,6 @@ final class LinuxHost: Host {
   private static let programDirectories = ["/usr/local/sbin", "/usr/local/bin", "/usr/bin", "/bin"]
 
   let layout: Layout
-  /// The path of this program.
   let program = Sys.resolvedPath("/proc/self/exe") ?? "/usr/bin/vault-redirector"
   let isRoot = geteuid() == 0
   /// Whether systemd runs on this host, by the same test as sd_booted(3).

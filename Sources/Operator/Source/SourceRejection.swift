@@ -14,8 +14,8 @@ struct SourceRejection: Equatable {
     case changedToken
     /// The source is a CA file that an untrusted user may write. See `Host.trustsAuthorities`.
     case otherWriters
-    /// The source file adds CAs, but also drops unexpired CAs that the installed copy has. So the
-    /// copy stays as it is. The values are the subjects of the dropped CAs.
+    /// The source file adds CAs, but is not installed, because it also drops unexpired CAs that the
+    /// installed copy has. The values are the subjects of the dropped CAs.
     case wouldLoseAuthorities([String])
     /// The source file has dropped unexpired CAs, which the installed copy retains. The copy has,
     /// or will get, every CA of the source file. The values are the subjects of the dropped CAs.
@@ -53,15 +53,15 @@ extension SourceRejection.Cause {
   static let sameKeyType = unusable(
     "the service would have two pairs with one type of key, and could not start")
 
-  /// The cause for a pair that `PairDecision` does not install.
+  /// Converts `PairDecision`'s decision not to install a pair into a cause of rejection.
   ///
   /// - Parameter canForce: Whether the install command with `--force` would replace this source's
-  ///   copy. If not, the cause is `unusable`, whose remedy does not suggest `--force`. `canForce`
-  ///   is ignored if the pair will be acceptable within an hour, once it is valid.
+  ///   copy, rather than the service's other pair.
   init(_ decision: PairDecision, canForce: Bool) {
     let objections = Self.objections(decision.objections)
     switch decision.action {
     case .wait(let start): self = .notValid(before: start)
+    // Use `unusable`, because its remedy does not suggest `--force`.
     case _ where !canForce:
       self = .unusable("it has another type of key than its copy, and \(objections.text)")
     case .skip: self = .noSharedName(decision.objections[0])

@@ -16,7 +16,7 @@ import Handover
 /// files.
 ///
 /// The unit `vault-redirector-follow`, the commands `follow-source` and `follow-tick`, and some
-/// messages keep "follow", the older word for sync.
+/// messages say "follow", the older word for sync.
 struct SourceSync {
   /// What started the sync. The raw value is the command's name after `--operator`.
   enum Occasion: String {
@@ -60,8 +60,8 @@ struct SourceSync {
   private var installs: Bool { occasion == .job || survey.settings?.watchesCredentials != false }
 
   func run() throws(CommandError) {
-    // Most syncs have no work, so plan without the lock first. While a sync holds the lock, an
-    // install command in `ExecStartPre=` skips its certificate, because that command cannot wait.
+    // Plan first, and take the lock only if there is work. An install command in `ExecStartPre=`
+    // cannot wait for the lock, so a needless lock could make that command skip its certificate.
     var plan = try makePlan()
     if plan.hasWork || Journal.Phase.present(on: host) != nil {
       guard let transaction = try beginTransaction(for: plan) else { return }
@@ -111,14 +111,14 @@ struct SourceSync {
       case .accepted(let contents, let remainder) where installs:
         plan.accepted.append((source, contents.copy))
         records.recordCopy(of: contents.copy, to: source.copyPaths)
-        // Record the source's content as seen, unless `remainder` still rejects the source. Once
-        // someone edits the copy, a sync ignores content that it has seen, so the rejection would
-        // vanish.
+        // Record the source's content as seen, unless part of it is still rejected (`remainder`).
+        // Recording such content would hide the rejection once someone edits the copy, because the
+        // source would then count as unchanged.
         if remainder == nil { records.markLatest(contents.source, for: source.copyPaths) }
       case .equalsCopy(let contents):
-        // Someone may have written the same new content to both the source file and the copy. For
-        // CAs and the token, record that content as copied. If the operator later restores the old
-        // source file, a sync then sees a change.
+        // Someone may have written the same new CAs or token to both the source file and the copy.
+        // Record that content as copied. Otherwise the old content would stay on record, and a sync
+        // would ignore a return to it.
         if !FileKind.pairs.contains(source.kind) {
           records.recordCopy(of: contents.copy, to: source.copyPaths)
         }
