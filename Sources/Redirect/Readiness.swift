@@ -39,8 +39,9 @@ package struct Readiness: Sendable {
     }
     let status = snapshot.status
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
-      // A working member source may respond rarely, so age alone does not make the state stale. The
-      // source must also be failing, or have responded since without confirming the target.
+      // A working Consul may respond rarely, so an old confirmation alone is not stale. It is stale
+      // if discovery is failing too, or if a later response did not confirm the target. Without a
+      // target, a later response counts as confirming that no node is active.
       let lastResponse = status.lastSuccess?.monotonic ?? last
       let isUnconfirmed = snapshot.node != nil && lastResponse > last
       isStale =

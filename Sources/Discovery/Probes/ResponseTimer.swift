@@ -1,12 +1,12 @@
 import Sys
 
 /// Notices when a probe has been open longer than the node's probes usually take, which makes the
-/// node suspect. The threshold is that of TCP's retransmission timer: `srtt + max(5 ms, 4 ×
-/// rttvar)` (RFC 6298 §2).
+/// node suspect. The timeout is that of TCP's retransmission timer: `srtt + max(5 ms, 4 × rttvar)`
+/// (RFC 6298 §2).
 ///
-/// Healthy nodes often exceed that threshold: one lost packet holds new clients until TCP has
-/// retransmitted it. So the first `Stage` costs little, and the later ones do more as a fault
-/// becomes likelier. No stage changes the health check, the reported active node or relays.
+/// Healthy nodes often exceed that timeout: one lost packet is enough, and new clients then wait
+/// for its retransmission. So the first `Stage` costs little, and later stages do more, as a fault
+/// becomes likelier. By itself, no stage changes the health check, the target or relays.
 ///
 /// If the probe fails at `--probe-timeout`, `Prober` keeps the node suspect. That lasts until the
 /// node is down, this host is cut off, or no node has responded for `Prober.silenceMax`.

@@ -72,6 +72,7 @@ package struct SavedState: Codable, Equatable, Sendable {
 
   package var json: [UInt8] { Array(jsonLine(self).utf8) }
 
+  /// Ignores `target.confirmed`.
   package func differs(from other: SavedState) -> Bool {
     var copy = self
     if let time = other.target?.confirmed { copy.target?.confirmed = time }

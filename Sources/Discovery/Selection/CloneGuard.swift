@@ -2,8 +2,8 @@ import Redirect
 import Sys
 
 /// Keeps clients away from a *clone* of the cluster, such as a restored snapshot, which has the
-/// same `cluster_id`. A clone is recognized because it appears beside our working cluster, with a
-/// leader of its own. A node *votes* for the leader that it names.
+/// same `cluster_id` and may have as many votes. A clone is recognized because it appears beside
+/// our working cluster, with a leader of its own. A node *votes* for the leader that it names.
 ///
 /// These rules need probes, and do not apply with seeds:
 ///
