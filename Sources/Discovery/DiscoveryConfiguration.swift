@@ -60,7 +60,6 @@ package struct DiscoveryConfiguration: Sendable {
     }
   }
 
-  /// The status before the first result.
   package var initialStatus: DiscoveryStatus {
     switch source {
     case .consul: DiscoveryStatus(source: .consul, isVerified: probeSettings != nil)
@@ -132,7 +131,6 @@ package struct DiscoveryConfiguration: Sendable {
 /// An error in the configuration of discovery, found at the start.
 package enum DiscoveryError: Error, Equatable, Sendable {
   case invalid(option: String, reason: String)
-  /// The option cannot be used together with another one.
   case conflict(option: String, reason: String)
   case unreadable(option: String, path: String, reason: String)
   case invalidContent(option: String, path: String, reason: String)

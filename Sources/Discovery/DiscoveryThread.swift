@@ -98,8 +98,8 @@ package final class DiscoveryThread: @unchecked Sendable {
     return false
   }
 
-  /// Reads the token again and queries all servers. It does so at once, or two seconds after the
-  /// last reload.
+  /// Reads the token again and queries all servers, but no sooner than two seconds after the last
+  /// reload.
   package func reload() {
     isReloading.store(true, ordering: .releasing)
     driver.loop.waker.wake()
@@ -135,8 +135,8 @@ package final class DiscoveryThread: @unchecked Sendable {
       machine.record(clients: countClients(), now: time.now())
       machine.isTargetPaused = cell.isPaused
       driver.send(machine)
-      // Send the heartbeat only after `driver.send`, which withdraws a target that expired during a
-      // hang. The heartbeat ends `check`'s override, and would otherwise expose that target again.
+      // The heartbeat tells `check` that a hang is over, so discovery's own target is used again.
+      // That target may have expired during the hang, so let `driver.send` withdraw it first.
       heartbeat.beat()
       var deadline = min(nextHostsUpdate, time.now().monotonic + Self.waitMax)
       if isReloading.load(ordering: .acquiring) { deadline = min(deadline, nextReload) }

@@ -34,7 +34,7 @@ package struct DiscoveryStatus: Equatable, Sendable {
   /// The known nodes, in a fixed order.
   package var nodes: [NodeReport] = []
   package var warnings: [DiscoveryWarning] = []
-  /// The IP addresses of the target, as far as they are known.
+  /// The target's IP addresses, as far as they are known.
   package var targetAddresses: [String] = []
   /// Why there is no `Route` to the target.
   package var routeError: String?

@@ -1,7 +1,7 @@
 import Sys
 
-/// Writes a JSON object member by member (RFC 8259). Unlike `JSONEncoder`, it keeps the order of
-/// the keys, and writes nil as null.
+/// Writes a JSON object key by key (RFC 8259). Unlike `JSONEncoder`, it keeps the order of the
+/// keys, and writes nil as null.
 package struct JSONText {
   package private(set) var bytes: [UInt8] = []
   private var isFirst = true

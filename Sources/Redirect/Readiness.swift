@@ -40,8 +40,8 @@ package struct Readiness: Sendable {
     let status = snapshot.status
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
       // A working Consul may respond rarely, so an old confirmation alone is not stale. It is stale
-      // if discovery is failing too, or if a later response did not confirm the target. Without a
-      // target, a later response counts as confirming that no node is active.
+      // if discovery is failing too, or if a newer response has not confirmed the target. Without a
+      // target, a newer response counts as confirming that no node is active.
       let lastResponse = status.lastSuccess?.monotonic ?? last
       let isUnconfirmed = snapshot.node != nil && lastResponse > last
       isStale =

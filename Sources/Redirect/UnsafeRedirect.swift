@@ -129,9 +129,9 @@ package enum UnsafeRedirect: String, CaseIterable, Sendable {
     let text = String(decoding: agent.prefix(256).map { bytes[$0] }, as: UTF8.self)
     // Allow a token renewal. It works without its body, which has only the advisory `increment`.
     if bytes.hasSuffix(head.target.path, "/auth/token/renew-self") { return false }
-    // Allow the lease renewals that the agent's cache sends itself, which work. Their User-Agent
-    // has no caller's part after `); `. That part is also missing if a relayed caller sent no
-    // User-Agent, so check the path too.
+    // Allow the lease renewals that the agent's cache sends itself, because they work. Recognize
+    // them by a User-Agent without a caller's part after `); `. Check the path too, because a
+    // relayed caller may send no User-Agent.
     return text.contains("); ") || !bytes.hasSuffix(head.target.path, "/sys/leases/renew")
   }
 }

@@ -104,7 +104,7 @@ struct MemberList: Equatable, Sendable {
   /// all members.
   static let membersMax = 1000
 
-  /// No two members have the same target. If there are too many, only the first are probed.
+  /// Each member has a different URL. If there are too many members, only the first are probed.
   var members: [Member]
   var completeness = Completeness.complete
   /// Consul's own view, for display. It includes nodes without a usable target.
@@ -132,7 +132,6 @@ struct MemberList: Equatable, Sendable {
     /// The entry's redirect URL; nil without a usable address. Several entries may share a URL.
     let target: RedirectTarget?
     let role: NodeState
-    /// A summary of its health checks.
     let checks: String
     let link: Link
     /// A tag of `--require-tag` that the entry lacks, and would not gain as the leader.

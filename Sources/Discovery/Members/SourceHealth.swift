@@ -33,16 +33,17 @@ struct SourceHealth {
 
   var isFailing: Bool { state == .silent || state == .expired }
 
-  /// When the last confirmation reaches `--stale-limit`; nil without a confirmation or a limit. The
-  /// time runs even while the source seems to work, since a hanging query is noticed late.
+  /// When the last confirmation reaches `--stale-limit`; nil without a confirmation or a limit.
+  /// This applies even while the source seems to work, because a hanging query fails only much
+  /// later.
   var staleAt: MonotonicTime? { lastKnown.flatMap(staleTime(after:)) }
 
   func staleTime(after confirmation: Moment) -> MonotonicTime? {
     staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
-  /// When to call `expire`. Nil if `staleAt` is nil. Without a target, it is also nil unless the
-  /// source is failing and has not expired yet.
+  /// When to call `expire`; nil if there is nothing to expire. A target can expire. Without a
+  /// target, what a failing (`.silent`) source last said can expire.
   func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
   /// Consul has responded with `list`.
@@ -62,8 +63,8 @@ struct SourceHealth {
       if !isProbed || target == nil || listsTarget { confirm(at: now) }
     case .stale:
       fail(list.warning ?? "the response is stale", as: .stale)
-      // A stale list confirms a target that it lists as active. It confirms the lack of a target
-      // only if the previous list was missing or stale too.
+      // Even a stale list confirms a target that it lists as active. If there is no target, a stale
+      // list confirms that fact only if the previous list was no better.
       let isBestKnown = previous == nil || previous?.completeness == .stale
       if listsTarget || (target == nil && isBestKnown) { confirm(at: now) }
     }
@@ -72,8 +73,8 @@ struct SourceHealth {
   mutating func record(probe state: HealthState, hasTarget: Bool, now: Moment) {
     guard isMeasuredByProbes, state.isReported else { return }
     succeed(at: now)
-    // Any node's response confirms the lack of a target. A target is confirmed only by its own
-    // response.
+    // While there is no target, any node's response confirms that. A target is confirmed only by
+    // its own response.
     if !hasTarget { confirm(at: now) }
   }
 

@@ -11,7 +11,6 @@ struct ProbeHistory: Equatable {
   let endTimes: [MonotonicTime]
   /// The send time of the latest probe that Vault responded to.
   let respondedAt: MonotonicTime
-  /// When the node last reported itself active.
   let activeAt: MonotonicTime?
   /// The node has no address, because the lookup of its name has failed.
   let isUnresolvable: Bool
@@ -27,8 +26,8 @@ struct ProbeHistory: Equatable {
   /// The node is unreachable, but may still be the leader; see `ClusterPath.mayBeSplit`.
   let mayBeBeyondPartition: Bool
 
-  /// Whether the node has been probed since `time`. A seed that may be a load balancer needs a full
-  /// series of probes (`ProbedNode.samples`), or probes for `samplingTime`.
+  /// Whether the node has been probed since `time`. A seed that may be a load balancer needs
+  /// several probes: `ProbedNode.samples` of them, or as many as end within `samplingTime`.
   func isProbed(since time: MonotonicTime) -> Bool {
     guard let last = endTimes.last else { return isUnresolvable }
     guard mayBeBalancer else { return last >= time }

@@ -62,7 +62,8 @@ enum Probe: Hashable, Sendable {
   /// The age up to which a connection is reused. A new one verifies the certificate again.
   static let connectionAgeMax = Duration.seconds(60)
   /// The age limit for a seed's connection. A seed may be a load balancer, and only a new
-  /// connection shows that it now leads to another cluster. Clients move 30 s after that.
+  /// connection shows that it now leads to another cluster. Clients move to that cluster 30 s
+  /// later.
   static let seedConnectionAgeMax = Duration.seconds(55)
   /// The age limit while there is no target. Behind a virtual address or a load balancer, only a
   /// new connection can reach another node.

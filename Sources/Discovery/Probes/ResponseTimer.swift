@@ -33,7 +33,7 @@ struct ResponseTimer {
   /// Nil before the first response.
   private var estimate: (smoothed: Duration, variation: Duration)?
   private var open: (since: MonotonicTime, roundTrips: Int)?
-  /// The stage is reset only when a probe ends, and not when a reload replaces the open probe.
+  /// Reset when a probe ends. A reload, which replaces the open probe, keeps the stage.
   private(set) var stage = Stage.onTime
 
   /// Whether a probe is open and not yet late.

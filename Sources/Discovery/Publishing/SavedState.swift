@@ -12,7 +12,8 @@ package import Telemetry
 /// - A file that is damaged, of another version or from other discovery options is ignored with a
 ///   warning.
 /// - `--print-target`, `--diagnose`, the setup command and `RestartTrial` never write the file.
-///   They ignore its target, which would hide a fault such as a token that Consul rejects.
+///   They also ignore its target, because using that target would hide a fault such as a token that
+///   Consul rejects.
 ///
 /// This is a stored format, a JSON object with these keys:
 ///
@@ -119,7 +120,7 @@ extension SavedState {
 /// While Consul has not responded yet:
 ///
 /// - With probes, the node is probed after a second.
-/// - Without probes, clients wait up to 8 s, since the node may be dead.
+/// - Without probes, clients wait up to 8 s for Consul, since the saved node may be dead.
 ///
 /// `--stale-limit` keeps running, and `--allow-target` and `--cluster-id` are checked again.
 ///

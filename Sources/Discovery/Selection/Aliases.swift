@@ -8,8 +8,8 @@ enum Aliases {
   static func merge(_ nodes: [Node], target: RedirectTarget?) -> [Node] {
     var merged: [Node] = []
     for node in nodes {
-      // A node that is not probed has no addresses, so do not look for its alias. Consul may list a
-      // thousand such nodes.
+      // Skip the search for a node without addresses, which cannot have an alias. That saves time,
+      // because Consul may list a thousand nodes that are not probed.
       guard !node.addresses.isEmpty, let index = merged.firstIndex(where: { isSame($0, node) })
       else {
         merged.append(node)
@@ -25,24 +25,24 @@ enum Aliases {
     return merged
   }
 
-  /// Whether two members are one node. They must share an address. That is not enough, since a
-  /// proxy may route by name, or one name may fail verification. So their cluster and state must
-  /// agree too. Only a seed's state may differ, because a seed is probed less often than the
-  /// target.
+  /// Whether two members are one node: they must share an address, a cluster and a state. An
+  /// address alone is not enough, since a proxy may route by name, or one name may fail
+  /// verification.
   private static func isSame(_ first: Node, _ second: Node) -> Bool {
     guard first.addresses.contains(where: second.addresses.contains) else { return false }
     guard !first.isExcluded, !second.isExcluded else { return false }
     guard first.clusterID == second.clusterID else { return false }
     let hasSeed = first.role == .seed || second.role == .seed
     let haveResponded = first.state?.isReported == true && second.state?.isReported == true
+    // A seed is probed less often than the target, so its state may lag.
     if hasSeed, haveResponded { return true }
     return first.state?.reported == second.state?.reported
   }
 
   /// Whether the merged node takes the URL of `first`. The first criterion that differs decides.
   ///
-  /// Being the target outranks being marked as active. A late probe can move clients to the node's
-  /// other name, and the next probe must not move them back.
+  /// The current target's URL beats the URL that is marked as active. Otherwise, if a late probe
+  /// had moved clients to the node's other name, the next probe would move them back.
   private static func isPreferred(_ first: Node, to second: Node, target: RedirectTarget?) -> Bool {
     if supersedes(first, second) { return true }
     if supersedes(second, first) { return false }
@@ -59,8 +59,8 @@ enum Aliases {
   /// Whether Consul marks `node` as active and `alias` as critical, so that the URL of `node` wins.
   ///
   /// After a change of `api_addr`, the old name can stay in Consul with a critical check. That name
-  /// may still pass probes, although clients can no longer resolve it. The rule has a cost: a check
-  /// that is only briefly critical causes one needless change of target.
+  /// must lose, because it may pass probes although clients can no longer resolve it. The cost is
+  /// one needless change of target if a check is only briefly critical.
   private static func supersedes(_ node: Node, _ alias: Node) -> Bool {
     guard case .unhealthy = alias.claim else { return false }
     return node.claim == .active

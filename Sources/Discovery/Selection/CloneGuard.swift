@@ -16,9 +16,9 @@ import Sys
 /// 3. After `markTime`, a clone's nodes are *marked*. They then count as a clone even without the
 ///    conditions of rule 2.
 /// 4. A node's mark ends when the node leaves the member list, or becomes a familiar leader's
-///    standby. It also ends when the node is elected by a majority of itself and the unmarked
-///    nodes. All marks end when our cluster is gone. Marks are not saved in the state file, where
-///    they would outlast their cause.
+///    standby. It also ends when the node becomes the leader of the unmarked nodes, by a majority
+///    that includes its own vote. All marks end when our cluster is gone. Marks are not saved in
+///    the state file, where they would outlast their cause.
 ///
 /// Two simpler rules would fail:
 ///
@@ -38,7 +38,7 @@ struct CloneGuard {
   private static let markTime = LeaderVote.disownTime
   private static let familiarMax = 128
 
-  /// The nodes that are taken to be ours, each with the time at which `learn` last found it so.
+  /// The nodes that are taken to be ours, each with the time at which `learn` last recorded it.
   private var familiar: [RedirectTarget: MonotonicTime] = [:]
   /// True until the member source has given a list, and every probed node has a result.
   private var isStarting = true
@@ -89,7 +89,7 @@ struct CloneGuard {
     marked.subtract(joined.flatMap(\.allTargets))
   }
 
-  /// Stops counting a node as a clone's once it has left the member list. Clears all such nodes
+  /// Forgets a clone's node once that node has left the member list. Forgets all nodes of clones
   /// once our own cluster is gone. Our cluster still exists while the list has either of these:
   ///
   /// - a node in `familiar` that responds, or is not yet down;
@@ -114,7 +114,7 @@ struct CloneGuard {
     return active.filter { $0.target != target }.flatMap { leader -> [Node] in
       let followers = voters.filter { $0.names(leader) }
       let isUnfamiliar = !isFamiliar(leader) && !followers.contains(where: isFamiliar)
-      // A leader in `marked` stays a clone's, even if it gains more votes than the target.
+      // A leader that is already marked as a clone's counts as small, however many votes it has.
       let isSmall = followers.count <= ourVotes || isMarked(leader)
       return isUnfamiliar && isSmall && !leader.names(ours) ? [leader] + followers : []
     }

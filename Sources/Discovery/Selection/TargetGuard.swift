@@ -60,8 +60,8 @@ package struct TargetGuard: Sendable {
   /// The addresses to connect to for a name, in the order in which they are tried. If the name
   /// resolves only to loopback, a known address of this host's interfaces comes first.
   ///
-  /// Debian maps a host's own name to 127.0.1.1. Vault may not listen there. If it does, it takes
-  /// each relayed client for a local one.
+  /// The reason is that Debian maps a host's own name to 127.0.1.1. Vault may not listen there, or
+  /// would take each relayed client for a local one.
   ///
   /// - Parameter known: where seeds or Consul say that nodes are.
   func preferringInterface(
@@ -99,8 +99,8 @@ package struct TargetGuard: Sendable {
       if let address = SocketAddress(numeric: target.host, port: target.port) {
         return isAddress(address, of: listener)
       }
-      // Ignore loopback results unless the listener is on loopback. A machine's own name often
-      // resolves to a loopback address, but only on that machine.
+      // Ignore the name's loopback addresses, unless the listener is on loopback. A machine's own
+      // name often resolves to loopback on that machine, while clients get another address.
       let known = (found[target.host] ?? []).filter { listener.isLoopback || !$0.isLoopback }
       if !known.isEmpty {
         return known.contains { found in

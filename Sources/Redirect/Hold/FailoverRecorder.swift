@@ -5,8 +5,8 @@ package struct FailoverReport: Equatable, Sendable {
   package let from: ActiveNode
   /// The new target. It equals `from` if that node has come back.
   package let to: ActiveNode
-  /// The time from when `from` was paused, became suspect or was lost, until `to` became the
-  /// target.
+  /// How long clients could not go straight to a node. It starts when the old target is paused,
+  /// suspect or lost.
   package let gap: Duration
   package let endedAt: MonotonicTime
   package fileprivate(set) var clients = HoldTally()
