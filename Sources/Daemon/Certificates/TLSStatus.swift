@@ -8,8 +8,8 @@ struct TLSStatus: Sendable {
   /// The maximum number of certificates of each role, and of CRLs, in the metrics. A file can have
   /// hundreds of CAs; those that expire first are exported.
   private static let samplesMax = 32
-  /// Metric labels are clipped to this length, because names and serial numbers can be arbitrarily
-  /// long.
+  /// Metric labels are clipped to this length, so that long names and serial numbers cannot exceed
+  /// the response's size limit.
   private static let labelBytesMax = 96
 
   /// The certificates and CRLs of the TLS listeners; nil without one.

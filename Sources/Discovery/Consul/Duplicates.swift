@@ -10,8 +10,9 @@ import Redirect
 /// Known limits:
 /// - A node that is listed with two redirect URLs counts twice. That can hide a missing node from
 ///   the alerts.
-/// - With `--select check` and no `--checkid`, no duplicate is removed. Without probes, a standby
-///   can then be chosen. The remedy is to set `--checkid` to the hand-written check.
+/// - If selection is by check and `--checkid` is not set, no duplicate is removed. Without probes,
+///   `--select check` can then choose a standby. The remedy is to set `--checkid` to the
+///   hand-written check.
 /// - Different nodes that share a redirect URL are each listed and counted.
 /// - The removed instance's tags and checks are ignored, even its maintenance mode. So if only the
 ///   hand-written instance has a tag of `--require-tag`, Vault's `active` tag is lost. The operator

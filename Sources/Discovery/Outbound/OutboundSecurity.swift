@@ -21,6 +21,7 @@ package struct OutboundSecurity: Hashable, Sendable {
   /// Verifies the server by the system's CAs, and presents no certificate.
   package init() {}
 
+  /// Nil means the system's CAs.
   package var authorities: ServerAuthorities? { credentials.authorities }
 
   /// The trusted CA that expires last. After that date, no server can be verified. A server's own

@@ -69,8 +69,8 @@ struct NodeView {
         rejection: selection.rejection(of: node), targetRejection: node.claim.exclusion)
     }
     func view(ofUnusable entry: MemberList.Entry, _ rejection: Rejection) -> NodeView {
-      // Several entries may share a redirect URL, such as a load balancer's. Report a rejection
-      // only if that URL itself is excluded.
+      // Several entries may share a redirect URL, such as a load balancer's. Sharing alone is no
+      // fault, so set `targetRejection` only if that URL itself is excluded.
       let targetRejection: Rejection? =
         if let shared = entry.target { nodes[shared]?.claim.exclusion } else { rejection }
       return NodeView(

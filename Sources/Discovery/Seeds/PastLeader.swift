@@ -11,8 +11,8 @@ struct PastLeader {
   /// a URL is excluded, and is not probed unless it is also a seed. So the evidence must expire, or
   /// the URL would stay excluded.
   static let evidenceTime = Duration.seconds(120)
-  /// The URL counts as a load balancer once a standby has responded right after the active node
-  /// this many times. A real node that steps down can cause that once or twice.
+  /// The URL counts as a load balancer after this many `alternations` between the active node and a
+  /// standby. A real node that steps down can cause that once or twice.
   private static let alternationsMin = 3
 
   let url: RedirectTarget

@@ -5,8 +5,8 @@ import Sys
 /// for a node at each address, and any other name for one node.
 ///
 /// - This host's own name is one node even with several addresses; see `OwnAddresses`.
-/// - After a failed lookup, a name's known addresses are still probed. But clients are not moved to
-///   another cluster that appears there.
+/// - After a failed lookup, a name's known addresses are still probed. But clients are normally not
+///   moved to another cluster that appears there.
 /// - Link-local addresses are ignored if the name has others.
 /// - For an IP address, a template's `{node}` comes from reverse DNS, which must be trustworthy and
 ///   return exactly one name.
