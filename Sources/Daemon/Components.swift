@@ -67,8 +67,9 @@ final class Components {
       discoverySettings.saved = SavedState.read(path, or: discoverySettings.saved, log: log)
     }
 
-    // Block SIGTERM and SIGINT only now, so that they end the process at once if reading a file
-    // takes long. No thread has started yet, so every thread inherits the blocked signals.
+    // Block SIGTERM and SIGINT only after reading the files, so that these signals can end the
+    // process during a slow read. No thread has started yet, so every thread inherits the blocked
+    // signals.
     do {
       signals = try SignalReader(Supervisor.handledSignals)
     } catch {

@@ -9,8 +9,9 @@ struct MemoryTrim {
   /// The smallest fall in connections, and the smallest growth in bytes, that cause a trim. Smaller
   /// changes leave too little memory to return.
   ///
-  /// Keep the memory of `connectionsMin` handshakes below `growthMin`. After a trim in mid-burst,
-  /// almost that many connections can close without another trim, and malloc keeps their memory.
+  /// `connectionsMin` handshakes must need less memory than `growthMin`. That limits what malloc
+  /// keeps after a burst, because almost `connectionsMin` connections can close after the last trim
+  /// without causing another.
   private static let connectionsMin = 64
   private static let growthMin: UInt64 = 8 << 20
 

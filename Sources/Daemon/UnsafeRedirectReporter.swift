@@ -7,8 +7,8 @@ import Telemetry
 /// mishandle a redirect.
 final class UnsafeRedirectReporter: Sendable {
   private let log: Log
-  /// Each reason has its own log limiter. So many refused writes of a Vault Agent cannot suppress
-  /// the line about one refused snapshot request.
+  /// Each reason has its own log limiter. Otherwise a Vault Agent's frequent refused writes could
+  /// suppress the line about one refused snapshot request.
   private let entries = Mutex(
     UnsafeRedirect.allCases.map { (tally: UnsafeRedirectTally($0), limiter: LogLimiter()) })
 

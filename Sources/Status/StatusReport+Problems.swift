@@ -136,9 +136,9 @@ extension StatusReport {
       // `expiryProblems` already reports these two causes.
       if [.leafValidity, .intermediateValidity].contains(rejection.cause) { return nil }
       let text = "\(rejection.warning)".clipped(to: 400) + "; \(rejection.remedy)"
-      // A chain that the system's CAs no longer verify is only a warning. This host may just lack a
-      // new public root that the clients have. For that reason, `PairDecision` may accept the
-      // chain.
+      // A chain that the system's CAs no longer verify is only a warning, because this host may
+      // just lack a new public root that the clients have. `PairDecision` may accept such a chain
+      // for the same reason.
       return rejection.cause == .lostSystemTrust ? .warning(text) : .alarm(text)
     }
   }

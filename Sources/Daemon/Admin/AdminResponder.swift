@@ -188,8 +188,8 @@ final class AdminResponder: PeerAwareResponder {
   }
 
   private static let done = Response(status: 200, body: Array("{}\n".utf8))
-  /// The response to a pause with `--hold 0`. `vault-redirector-pause` reads `holds`, and the
-  /// warning is for people.
+  /// The response to a pause with `--hold 0`. `vault-redirector-pause` reads the key `holds`, and
+  /// the warning is for people.
   private static let nobodyIsHeld = Response(
     status: 200,
     body: Array((#"{"holds":false,"warnings":["nobody is held: --hold is 0"]}"# + "\n").utf8))

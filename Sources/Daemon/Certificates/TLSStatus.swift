@@ -18,9 +18,8 @@ struct TLSStatus: Sendable {
   /// expires last, and the nodes' CA that expires last. A replaced file is noticed within a minute,
   /// or at once on SIGHUP.
   ///
-  /// No CA is listed if the system's CAs are used, or verification is skipped. Nor is one listed
-  /// without TLS: if probes are off, every `--vault-addr` or `--vault-seed` is `http://`, or Consul
-  /// is reached over plain HTTP.
+  /// A CA is listed only if it is configured, and is used to verify TLS connections. So the nodes'
+  /// CA is missing if probes are off, verification is skipped, or all URLs are `http://`.
   var outbound: [Expiring] = []
   /// Warnings about the loaded TLS files, except those about expiry.
   var warnings: [TLSWarning] = []
@@ -62,9 +61,9 @@ struct TLSStatus: Sendable {
     if !fileProblems.isEmpty { hasHadFileProblems = true }
   }
 
-  /// - Parameter isRequested: whether SIGHUP caused the reload. Its sender expects changed source
-  ///   files to be served. So `failures` also counts such a reload if the refusals file lists a
-  ///   rejected source file.
+  /// - Parameter isRequested: whether SIGHUP caused the reload. Such a reload also counts in
+  ///   `failures` while the refusals file lists a source file, because the signal's sender expected
+  ///   that source file to be served.
   mutating func countReload(failed: Bool, isRequested: Bool = false) {
     consecutiveFailures = failed ? consecutiveFailures + 1 : 0
     if failed || (isRequested && rejectedSources ?? 0 > 0) {

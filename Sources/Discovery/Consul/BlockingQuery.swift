@@ -53,7 +53,7 @@ struct BlockingQuery {
   /// The index of the last response. `reset` keeps it.
   private var last: UInt64?
 
-  /// Whether the index has gone back: `field`, an `X-Consul-Index`, is lower than the last one.
+  /// Whether `field`, a response's `X-Consul-Index`, is lower than the previous response's index.
   /// That happens if a snapshot was restored, the catalog was replaced, or another server responds.
   func isAfter(_ field: String?) -> Bool {
     guard let last, let next = field.flatMap({ UInt64($0) }) else { return false }

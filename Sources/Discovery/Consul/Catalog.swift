@@ -8,8 +8,8 @@ extension MemberList {
   /// (hashicorp/vault#18061).
   ///
   /// Known limit: a Consul that was restored from a snapshot lists the original cluster's nodes for
-  /// 50 s. Filtering by `/v1/agent/members` would remove them. But an agent sees only its own
-  /// network segment, so that filter could drop every node of a healthy site. Segments are
+  /// 50 s. We do not filter them out with `/v1/agent/members`, because an agent sees only its own
+  /// network segment. That filter could therefore drop every node of a healthy site. Segments are
   /// untested.
   init(_ response: [ServiceEntry], rules: SelectionRules) {
     let rules = rules.resolvingAuto(for: response)

@@ -113,8 +113,8 @@ package struct ConsulSettings: Sendable {
   package var wait: Duration
   /// `--verify-target`; nil if Consul's catalog is trusted without a probe.
   package var verification: ProbeSettings?
-  /// Limits two times: the back-off after a failure, and the timeout of a query to Consul's leader.
-  /// While Consul has no leader, such a query takes seconds to fail.
+  /// The upper limit for the back-off after a failure. It also limits the timeout of a query to
+  /// Consul's leader, because that query takes seconds to fail while Consul has no leader.
   var retryTimeMax = Backoff.limit
 
   /// - Throws: `.invalid`, naming `--service` if its length is wrong, or `--verify-target` if

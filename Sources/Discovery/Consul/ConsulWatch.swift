@@ -24,8 +24,9 @@ struct ConsulWatch {
   /// this timeout.
   static let failbackInterval = Duration.seconds(60)
   static let failbackTimeout = Duration.seconds(2)
-  /// Vault's default port. If a query to this port fails, the error suggests that the address is
-  /// Vault's and not Consul's. The port is the only clue if Vault uses TLS or is a standby.
+  /// Vault's default port. If a Consul query to this port fails, our error message says that the
+  /// address may be Vault's. The response alone does not reveal Vault if Vault uses TLS or is a
+  /// standby.
   private static let vaultPort: UInt16 = 8200
 
   private let source: ConsulSettings
@@ -45,16 +46,16 @@ struct ConsulWatch {
   /// leader is being queried.
   private var staleResponse: (entries: [ServiceEntry], reason: String)?
   private var queriesLeader: Bool { staleResponse != nil }
-  /// The index of the fallback agent that was in use before the present retry of the first agent.
-  /// Queries return to that agent if the retry fails. Nil outside such a retry.
+  /// The fallback agent to return to if the present retry of the first agent fails. Nil unless such
+  /// a retry is running.
   private var fallbackAgent: Int?
   private var nextFailback = MonotonicTime.zero
   /// When to send the next query without an index. If the agent uses Consul's streaming backend,
-  /// responses to blocking queries do not say how old the data is. So such an agent gets a query
-  /// without an index once per `source.wait`.
+  /// responses to blocking queries do not say how old the data is. To learn that age, a query
+  /// without an index is sent once per `source.wait`.
   private var nextNonBlocking = MonotonicTime.zero
-  /// Until this time, a node that Consul does not list may still exist. Consul's index has just
-  /// gone back, so its catalog may still be incomplete.
+  /// Until this time, Consul's list of nodes counts as incomplete. The time is set when Consul's
+  /// index decreases, because Consul may then be rebuilding its catalog.
   private var rebuiltUntil = MonotonicTime.zero
   /// When each agent's Retry-After ends (RFC 9110 §10.2.3).
   private var retryAfterEnds: [Int: MonotonicTime] = [:]
@@ -73,7 +74,7 @@ struct ConsulWatch {
     self.source = source
     self.userAgent = userAgent
     // Limits the query rate, but allows at least four queries per `source.wait`. An agent with
-    // Consul's streaming backend needs two (see `nextNonBlocking`).
+    // Consul's streaming backend needs two: one with an index and one without (`nextNonBlocking`).
     bucket = TokenBucket(capacity: 16, refill: min(.seconds(1), source.wait / 4))
     secrets = ConsulSecrets(credentials: source.access.credentials)
     if case .text(let text) = source.access.token { token = text }
@@ -235,9 +236,11 @@ struct ConsulWatch {
       let warning = "consul hides nodes from this token; it needs service:read and node:read"
       return .instances(entries, .partial, warning: warning)
     }
-    // An empty list without a token counts as a token fault, which makes the setup command refuse.
-    // ACLs may be hiding the nodes: Consul omits the header above without a token, in a streamed
-    // response, and before 1.11. There are two exceptions:
+    // If the list is empty and we sent no token, ACLs may be hiding the nodes. So report a token
+    // fault, which makes the setup command refuse. The header above is no help: Consul omits it
+    // without a token, in a streamed response, and before 1.11.
+    //
+    // Report no fault in these cases:
     // - The agent's default ACL policy is `allow`, although the servers may still hide nodes.
     //   Agents send that policy since 1.9, even without ACLs.
     // - Consul is rebuilding its catalog.

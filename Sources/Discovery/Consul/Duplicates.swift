@@ -14,14 +14,14 @@ import Redirect
 ///   `--select check` can then choose a standby. The remedy is to set `--checkid` to the
 ///   hand-written check.
 /// - Different nodes that share a redirect URL are each listed and counted.
-/// - The removed instance's tags and checks are ignored, even its maintenance mode. So if only the
-///   hand-written instance has a tag of `--require-tag`, Vault's `active` tag is lost. The operator
-///   then needs probes or `--checkid`.
+/// - The removed instance's tags and checks are ignored, even its maintenance mode. For example, if
+///   only the hand-written instance has the tags of `--require-tag`, Vault's own instance is
+///   removed, and its `active` tag is lost. The operator then needs probes or `--checkid`.
 enum Duplicates {
   private struct GroupKey: Hashable {
     let nodeName: String
     let port: Int
-    /// Instances with different targets stay apart, because only one of the targets may work.
+    /// Instances with different redirect URLs are both kept, because one URL may not work.
     let target: RedirectTarget?
   }
 
@@ -30,8 +30,8 @@ enum Duplicates {
   /// - Parameter rules: the result of `resolvingAuto`.
   static func removed(from instances: [ServiceEntry], rules: SelectionRules) -> [ServiceEntry] {
     // Without a check ID, keep the duplicates, because the checks do not show which instance to
-    // keep. Any instance whose checks pass counts as active, and Vault's check passes on standbys
-    // too.
+    // keep: any instance whose checks pass counts as active, even Vault's own instance on a
+    // standby.
     if rules.mode == .check(id: nil) { return instances }
 
     let groups = Dictionary(grouping: instances.indices) { index in

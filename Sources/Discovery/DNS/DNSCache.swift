@@ -3,7 +3,7 @@ import Sys
 
 /// The addresses of every host name that discovery uses. This folder resolves names in place of
 /// libcurl, because some versions of libcurl stop all transfers while a lookup hangs. `Inventory`
-/// owns the cache, and `Driver` runs the cache's due lookups in a `Resolver`.
+/// owns the cache, and `Driver` runs the cache's lookups in a `Resolver`.
 ///
 /// Terms in this folder's identifiers:
 /// - A *dialed* name is one that discovery connects to.
@@ -130,8 +130,8 @@ struct DNSCache {
     let addresses = probe.endpoint.addresses
     let hasFailed = !probe.report.state.isVaultRunning
     let hasNewFamily = names[host]?.recordProbe(at: addresses, responds: !hasFailed) ?? false
-    // Resolve the name again. A failed node may have a new address. And if there is no target, the
-    // active node may be at an address that is not yet known.
+    // Resolve the name again after a failure, because the node may have a new address. Do so too
+    // while there is no target, because the active node may be at an unknown address.
     if hasFailed || probe.current == nil { resolveSoon(host, now: now) }
     // The target's address is kept even after a failure: the target is still probed, and may
     // recover.

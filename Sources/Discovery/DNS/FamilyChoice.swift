@@ -1,6 +1,6 @@
 /// Chooses whether to probe the nodes over IPv4 or IPv6, if a name has addresses of both families.
-/// Vault often listens on only one family. The resolver's preferred family is chosen whenever a
-/// node responds there, because clients are sent to the probed address.
+/// Vault often listens on only one family, so both may have to be tried. Clients are sent to the
+/// probed address, so the resolver's preferred family wins whenever a node responds there.
 struct FamilyChoice {
   enum Stage {
     case preferred

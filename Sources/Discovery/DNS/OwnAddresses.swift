@@ -22,7 +22,8 @@ struct OwnAddresses {
   /// 1. The addresses that Consul or a seed gives for the node.
   /// 2. The source addresses from which this host reaches the other nodes.
   ///
-  /// Nil if none is known yet, and a name in the options still awaits its lookup.
+  /// Nil means that the choice must wait: no such address is known yet, but a name in the options
+  /// is still being resolved.
   func preferred(for host: String) -> [String]? {
     let local = Set(dns[host].lastResponse.map(\.address.host))
     let own = members.filter { $0.url.host == host }

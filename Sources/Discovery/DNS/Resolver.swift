@@ -10,8 +10,9 @@ final class Resolver: Sendable {
   typealias Finished = (query: DNSQuery, result: DNSResult)
 
   static let threadsMax = 16
-  /// The most queries that may wait for a thread. If more arrive, the oldest fails. The limit is
-  /// twice the longest list from Consul, so the oldest name is probably no longer needed.
+  /// The most queries that may wait for a thread. If more arrive, the oldest fails. Its name is
+  /// probably no longer needed, because the queue has room for twice as many names as Consul may
+  /// list.
   static let waitingMax = 2 * ServiceEntry.instancesMax
 
   private struct State {

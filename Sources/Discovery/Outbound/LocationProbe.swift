@@ -89,8 +89,8 @@ package struct LocationProbe {
     }
   }
 
-  /// Requests the target's health with `host` in the `Host` header. The CLIs and agents keep their
-  /// original `Host` after a redirect.
+  /// Requests the target's health with `host` in the `Host` header. This imitates the CLIs and
+  /// agents, which keep their original `Host` after a redirect.
   package func connect(to addresses: [SocketAddress], keepingHost host: String) -> Outcome {
     var request = request(to: addresses.map(\.host), port: target.port)
     request.fields.append((name: "Host", value: host))

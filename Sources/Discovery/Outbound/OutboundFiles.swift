@@ -48,8 +48,8 @@ package struct OutboundFiles: Sendable {
 
   /// The certificates whose expiry is watched. It reads no file.
   /// - Our client certificates.
-  /// - The CA that expires last among Consul's configured CAs, and likewise among the nodes'. CAs
-  ///   that verify no server are left out.
+  /// - The CA that expires last among Consul's configured CAs, and likewise among the nodes'. No CA
+  ///   is listed if TLS or verification is off.
   package var expiring: [Expiring] {
     let consul = consulUsesTLS ? consul?.security : nil
     let clients = [nodes, consul].flatMap { $0?.expiringClient ?? [] }

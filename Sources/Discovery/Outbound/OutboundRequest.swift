@@ -28,8 +28,9 @@ struct OutboundRequest: Sendable {
   var security: OutboundSecurity
   /// If the connection has reached this age, it is closed after the response. Nil means no limit.
   var connectionAgeMax: Duration?
-  /// After a response with one of these statuses, the connection stays open whatever its age. A
-  /// leader query follows, and must reach the same node even through a load balancer.
+  /// After a response with one of these statuses, the connection stays open whatever its age. The
+  /// query to `/v1/sys/leader` that follows can then reuse it, and so reach the same node even
+  /// through a load balancer.
   var followedStatuses: [Int] = []
   /// Whether `TransferLoop` watches the idle connection after the response, and reports when it
   /// closes.

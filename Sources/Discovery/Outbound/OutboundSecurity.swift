@@ -24,9 +24,9 @@ package struct OutboundSecurity: Hashable, Sendable {
   /// Nil means the system's CAs.
   package var authorities: ServerAuthorities? { credentials.authorities }
 
-  /// The trusted CA that expires last. After that date, no server can be verified. A server's own
-  /// CA may expire earlier, but the files do not show which CA that is. Nil with the system's CAs,
-  /// or without verification.
+  /// The trusted CA that expires last. After that date, no server can be verified. The CA that
+  /// signed a server's certificate may expire earlier, but the files do not show which CA that is.
+  /// Nil with the system's CAs, or without verification.
   var expiringAuthority: Expiring? {
     let last = credentials.trustedAuthorities.max { $0.notAfter < $1.notAfter }
     guard verifies, let authorityOption, let last else { return nil }

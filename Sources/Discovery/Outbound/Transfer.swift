@@ -119,10 +119,10 @@ final class Transfer {
     let security = request.security
     set(CURLOPT_SSL_VERIFYPEER, security.verifies ? 1 : 0)
     set(CURLOPT_SSL_VERIFYHOST, security.verifies ? 2 : 0)
-    // Give Consul and the nodes different option values, which both allow up to TLS 1.3, so that
-    // they never share a connection. libcurl reuses a connection if its own TLS options match, and
-    // ignores the CAs and the certificate that `prepare` sets. So a connection that was verified
-    // with Consul's CAs could be reused for a node at the same address, or vice versa.
+    // Keep Consul and the nodes from sharing a connection, by giving them different option values
+    // that both allow up to TLS 1.3. Otherwise a connection that was verified with Consul's CAs
+    // could be reused for a node at the same address, or vice versa. That is because libcurl
+    // compares only its own TLS options, and not the CAs and the certificate that `prepare` sets.
     let newest = request.service == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
     // Never resume a session. The server would send no certificate, so an expired or no longer
@@ -268,8 +268,9 @@ final class Transfer {
       text = text.replacing(pinned, with: request.host)
     }
     var code = code
-    // Report a bad chain as a failed verification. libcurl chooses its code from OpenSSL's first
-    // error, and for a wrong signature that error is not a certificate error.
+    // Report a bad chain as a failed verification, even if libcurl reports a general TLS error.
+    // libcurl does so for a wrong signature, because it looks only at OpenSSL's first error, which
+    // is then not a certificate error.
     if code == CURLE_SSL_CONNECT_ERROR, let chainError = handshake?.chainError {
       code = CURLE_PEER_FAILED_VERIFICATION
       verifyResult = chainError

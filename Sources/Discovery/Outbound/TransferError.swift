@@ -98,8 +98,8 @@ struct TransferError {
   /// fail.
   private var messageFitsCode: Bool {
     if message.hasPrefix("Send failure") {
-      // A failed send during the handshake belongs to this transfer only if it is a reset: a peer
-      // can reset before the ClientHello is sent. An old socket that was shut down gives EPIPE.
+      // During the handshake, a reset is this transfer's own error, because a peer can reset before
+      // the ClientHello is sent. EPIPE, however, comes from an old socket that was shut down.
       let isReset = message.hasSuffix(SystemError.text(of: ECONNRESET))
       return code == CURLE_SEND_ERROR || (code == CURLE_SSL_CONNECT_ERROR && isReset)
     }
@@ -130,8 +130,9 @@ struct TransferError {
 
   private var isClientCertificateRejected: Bool {
     switch handshake {
-    // `CURLE_PEER_FAILED_VERIFICATION` usually means a wrong server name, which is reported
-    // instead. But libcurl also returns that code for the alert that our certificate has expired.
+    // Ignore the alert if the code is `CURLE_PEER_FAILED_VERIFICATION`, because the cause is then
+    // usually a wrong server name. The exception is the alert that our certificate has expired, for
+    // which libcurl returns the same code.
     case .certificateRejected(let alert):
       code != CURLE_PEER_FAILED_VERIFICATION || alert == Self.certificateExpired
     // Count a closed connection as a rejection even without an alert. A rejecting server closes

@@ -52,8 +52,8 @@ final class TransferLoop {
   func start(_ request: OutboundRequest, for query: Query) {
     let transfer = Transfer(request)
     running[transfer.id] = (query, transfer)
-    // Stop watching this server's idle connections. The watch takes a readable socket for a closed
-    // one. If this request reuses the connection, its response would trigger the watch.
+    // Stop watching this server's idle connections, because this request may reuse one. The
+    // response would make the socket readable, which `wait` would report as a closed connection.
     idle = idle.filter { $0.value.server != request.server }
     let code = unsafe curl_multi_add_handle(multi, transfer.handle)
     precondition(code == CURLM_OK, "libcurl refuses a fresh handle")
@@ -91,9 +91,9 @@ final class TransferLoop {
   /// - Returns: the queries whose idle connection has become readable: it has ended, or is about
   ///   to.
   private func wait(_ timeout: Duration) -> [Query] {
-    // Stop watching the sockets that libcurl has closed. This test misses a descriptor that a new
-    // socket has reused. That is harmless: nothing is read here, and the first event ends the watch
-    // and at worst causes one early probe.
+    // Stop watching the sockets that libcurl has closed. If a new socket has reused the descriptor,
+    // that socket is watched by mistake. This costs at most one early probe, because a watch reads
+    // nothing and ends at its first event.
     idle = idle.filter { fcntl($0.value.socket, F_GETFD) >= 0 }
     let watched = Array(idle)
     var sockets = watched.map {

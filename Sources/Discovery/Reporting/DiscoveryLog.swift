@@ -16,8 +16,8 @@ final class DiscoveryLog {
   private var changes = LogLimiter(burst: burst, interval: .seconds(1))
   /// Lines of all kinds that were suppressed since the last written one.
   private var suppressed = 0
-  /// When the present flood of lines counts as over, because the limiters have refilled. The
-  /// warning about rate limiting is logged once per flood.
+  /// Until this time, the warning about rate limiting is not repeated. Each suppressed line moves
+  /// the time to when the limiters will have refilled.
   private var floodEnd = MonotonicTime.zero
   /// The log line for the newest change of the target, if that line was suppressed.
   private var lastChange: (event: Event, message: Log.Message, metadata: Log.Metadata)?

@@ -18,7 +18,6 @@ final class DiscoveryMetrics: Sendable {
     var candidates = 0
     var clusters = 0
     var refusedTargets: UInt64 = 0
-    /// Node rejections, counted when a node's rejection reason changes.
     var rejections: [Rejection.Reason: UInt64] = [:]
     var knowsLeader: Bool?
     var lastContact: Duration?

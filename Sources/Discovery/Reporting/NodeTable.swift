@@ -42,8 +42,8 @@ package struct NodeTable: Equatable, Sendable {
   package let clusters: [String]
   /// The target's address in Consul.
   package let registeredAddress: SocketAddress?
-  /// The host name of each node that resolves only to loopback addresses here, keyed by the node's
-  /// name. It omits `localhost`, and a node for which another address of this host is known.
+  /// Maps a node's name to its host name, if that host name resolves only to loopback addresses
+  /// here. It omits `localhost`, and a node for which another address of this host is known.
   package let loopbackHosts: [String: String]
 
   /// The problems to report, with their remedies. There can be some even if there is a target.

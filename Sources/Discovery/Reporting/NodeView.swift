@@ -30,16 +30,15 @@ struct NodeView {
   }
 
   /// Why this node would get no clients even as the leader; nil if no such cause is known. The
-  /// result does not affect selection. It has two readers:
+  /// result does not affect selection, and is only reported:
   ///
-  /// - The gauge `excluded_nodes`, whose nodes the alerts do not count as usable.
-  /// - The diagnosis, which warns of an excluded standby only if the cause is its address. A
+  /// - The gauge `excluded_nodes` includes the node, so that alerts do not count it as usable.
+  /// - The diagnosis warns of an excluded standby only if the cause is its address, because a
   ///   missing tag or check can be normal, as in a secondary cluster or a node's second
   ///   registration. A node of another cluster gets a separate warning.
   ///
-  /// Two things are not reported here: a redirect URL that several instances share, and
-  /// maintenance. The alerts already leave out a node in maintenance, because its state is
-  /// `critical`.
+  /// Sharing a redirect URL does not count as a cause. Nor does maintenance: the alerts already
+  /// leave out a node in maintenance, because its state is `critical`.
   private func exclusion(areProbesOn: Bool) -> NodeExclusion? {
     if let tag = entry?.missingTag { return .missingTag(tag) }
     if let targetRejection {
@@ -54,7 +53,8 @@ struct NodeView {
     // not mark it as active.
     guard !areProbesOn, let entry else { return nil }
     if let id = entry.missingCheck { return .missingCheck(id) }
-    // `.unknown` means that selection is by tag, and this instance has no active or standby tag.
+    // The role `.unknown` means that selection is by tag, and this instance has no active or
+    // standby tag.
     if entry.role == .unknown, entry.lacksVaultsOwnCheck { return .missingRegistration }
     return nil
   }

@@ -7,12 +7,12 @@ import Sys
 /// balancer's. An *alternation* is one such turn: the active node responds here, and then a standby
 /// responds here and names this URL as leader.
 struct PastLeader {
-  /// How long an entry of `alternations` counts as evidence that this URL is a load balancer. Such
-  /// a URL is excluded, and is not probed unless it is also a seed. So the evidence must expire, or
-  /// the URL would stay excluded.
+  /// How long an entry of `alternations` counts as evidence that this URL is a load balancer. The
+  /// evidence must expire, because such a URL is no longer probed (unless it is also a seed), and
+  /// would otherwise stay excluded.
   static let evidenceTime = Duration.seconds(120)
   /// The URL counts as a load balancer after this many `alternations` between the active node and a
-  /// standby. A real node that steps down can cause that once or twice.
+  /// standby. A real node that steps down can cause one or two.
   private static let alternationsMin = 3
 
   let url: RedirectTarget
@@ -50,8 +50,9 @@ struct PastLeader {
   /// Records this URL's response to `/v1/sys/health`.
   mutating func record(_ report: HealthReport) {
     if report.state == .active { wasActive = true }
-    // A leader that has lost its storage responds with 500. It then names itself as leader, as a
-    // standby, until its lock expires. That must not count as evidence of a load balancer.
+    // A leader that has lost its storage responds with 500. Until its lock expires, it then
+    // responds as a standby that names itself as leader. Clear `wasActive`, or that would count as
+    // evidence of a load balancer.
     if case .internalError = report.state { wasActive = false }
     guard let id = report.clusterID else { return }
     if clusterID != nil, clusterID != id { hasStandby = false }

@@ -24,9 +24,6 @@ struct SeedSource: MemberSource {
   static let leadersMax = 16
   /// A former leader is forgotten once it has neither responded nor been named as leader for this
   /// long. The target is never forgotten, and nothing is forgotten while no node names a leader.
-  ///
-  /// A present or former leader of another cluster does not count here: its responses keep neither
-  /// itself nor the node that it names.
   static let memory = Duration.seconds(600)
 
   private let settings: NodeURLs
@@ -81,6 +78,8 @@ struct SeedSource: MemberSource {
     hints = hints.suffix(Prober.nodesMax) + [(endpoint, hint)]
     if let url = hint.leader {
       remember(url, byStandby: !hint.isSelf, now: now)
+      // Leave `seenAt` alone if the hint comes from another cluster's leader. That leader keeps
+      // naming itself, so it would never be forgotten.
       if !isForeignLeader(endpoint.target), let index = index(of: url) { known[index].seenAt = now }
       forgetOldLeaders(sparing: url, now: now)
     }
@@ -96,6 +95,7 @@ struct SeedSource: MemberSource {
     if !state.isServing, !state.isProbeRejected { hints.removeAll { $0.from == probe.endpoint } }
     if let index = index(of: probe.endpoint.target) {
       known[index].record(probe.report)
+      // Another cluster's leader must be forgotten eventually, even if it keeps responding.
       if state.isVaultRunning, !isForeignLeader(probe.endpoint.target) { known[index].seenAt = now }
     }
     return hints.count != oldHintCount || differs(from: oldLeaders)
@@ -151,8 +151,8 @@ struct SeedSource: MemberSource {
 
     var list = MemberList(members: members)
     if let problem = named.compactMap({ balancerProblem(of: $0, dns) }).first {
-      // Add the remedy here, and not in `balancerProblem`. That text is also the member's rejection
-      // reason, which is shown in many places.
+      // Add the remedy here, and not in `balancerProblem`, because that text is also shown in many
+      // places as the member's rejection reason.
       list.warning = "\(problem): \(LeaderHint.fix)"
     } else {
       list.warning = hints.compactMap(\.problem).min()

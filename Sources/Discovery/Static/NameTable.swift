@@ -62,7 +62,7 @@ struct NameTable {
     }
   }
 
-  /// The member of a URL that stands for one node.
+  /// Builds the member for a URL whose host is a single node.
   func singleMember(of url: RedirectTarget) -> Member {
     guard needsLookup(url) else { return member(url, url: url, []) }
     guard isResolved(url) else {
@@ -77,9 +77,9 @@ struct NameTable {
     !dns[url.host].current.isEmpty && !isTakenOver(url)
   }
 
-  /// If the target's host name now stands for several nodes, returns the member with the node's IP
-  /// address in its redirect URL. The name could lead clients to the wrong node. In other cases it
-  /// returns `old`.
+  /// Updates the target's member, `old`, if its host name has come to stand for several nodes. The
+  /// name could then lead clients to the wrong node, so the new redirect URL has the node's IP
+  /// address. In other cases, `old` is returned.
   func renewed(_ old: Member) -> Member {
     guard let endpoint = old.knownEndpoint, let ip = endpoint.addresses.first,
       let address = SocketAddress(numeric: ip, port: 0),
@@ -93,8 +93,8 @@ struct NameTable {
   }
 
   /// Whether the URL's name no longer resolves, and its last addresses now belong to other listed
-  /// names, as when a pod is gone. The name then counts as unresolved. Probes of those addresses
-  /// could still succeed, and would send clients to a name that no longer exists.
+  /// names, as when a pod is gone. The name then counts as unresolved. Otherwise probes of those
+  /// addresses could succeed, and clients would be sent to a name that no longer exists.
   private func isTakenOver(_ url: RedirectTarget) -> Bool {
     guard dns[url.host].failure != nil else { return false }
     let namesOnPort = urls.filter { $0.port == url.port }.map { dns[$0.host] }
@@ -129,9 +129,9 @@ struct NameTable {
     return Member(ActiveNode(target: filled, name: target.origin), endpoint)
   }
 
-  /// Keeps two members from sharing one redirect URL. If one of `others` has the URL of `member`,
-  /// the result is excluded, and has the node's own address as its URL. Nil if that address is
-  /// unknown or taken too. Without a conflict, `member` is returned unchanged.
+  /// Keeps two members from sharing one redirect URL. Returns `member` unchanged if none of
+  /// `others` has its URL. Otherwise returns it as excluded, with the node's own address as its
+  /// URL, or nil if that address is unknown or also taken.
   static func distinct(_ member: Member, from others: [Member]) -> Member? {
     guard let first = others.first(where: { $0.target == member.target }) else { return member }
     guard let target = member.knownEndpoint?.peer else { return nil }

@@ -22,12 +22,12 @@ struct StaticSource: MemberSource {
     return member
   }
 
-  /// Adds the host name to a target from the state file, which stores only the IP address if the
-  /// node was found through a name with several nodes. Without the name, the target would look like
+  /// Adds the host name to a target from the state file. If the node was found through a name with
+  /// several nodes, the file has only its IP address. Without the name, the target would look like
   /// a different node once the name resolves.
   ///
-  /// The name is inferred: the IP address must not be in `--vault-addr` itself, and exactly one
-  /// name there must have the node's scheme and port.
+  /// The name can be inferred only if the IP address is not itself in `--vault-addr`, and exactly
+  /// one name there has the node's scheme and port.
   func restored(_ saved: Member) -> Member {
     let urls = settings.addresses.map(\.target)
     guard let own = URLParts(saved.node.name).origin, own.isNumeric, !urls.contains(own) else {
