@@ -45,8 +45,8 @@ package enum Expiring: Hashable, Sendable {
 
   package var lifetimeSeconds: Int64 { max(0, end - start) }
 
-  /// The last warning stage, `lastSixth`, begins at most this many days before the expiry. A leaf
-  /// gets fewer days, because it is renewed in minutes, whereas replacing a CA takes weeks.
+  /// The warning stage `lastSixth` begins at most this many days before the expiry. A leaf gets
+  /// fewer days, because it is renewed in minutes, whereas replacing a CA takes weeks.
   private var criticalDaysMax: Int64 {
     if case .certificate(.leaf, _, _) = self { 7 } else { 60 }
   }

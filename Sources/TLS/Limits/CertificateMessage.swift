@@ -108,8 +108,8 @@ enum CertificateMessage {
       unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER, nil)
     }
     // Step 2 corrupts a length field, so that OpenSSL gives up before the costly parsing. No API
-    // can fail a handshake that early. `CertificateMessageTests` checks that OpenSSL parses this
-    // same buffer.
+    // can fail a handshake between reading and parsing. `CertificateMessageTests` checks that
+    // OpenSSL parses this same buffer.
     //
     // The write is safe although the pointer is const: the memory is the session's heap buffer, and
     // has more than 7 bytes.

@@ -28,17 +28,17 @@ import COpenSSL
 /// - A renewal that leads to a public root that this host's `ca-certificates` package still lacks.
 /// - A leaf with only a common name, which curl accepts and Go does not.
 ///
-/// An expired cross-certificate is not rejected. It raises an expiry alert, unless the file or this
-/// host has the root that it stands for.
+/// An expired cross-certificate above the leaf's issuer is not rejected. It raises an expiry alert,
+/// unless the file or this host has the root that it stands for.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
   package struct Rejection: Equatable, Sendable {
     package enum Cause: Equatable, Sendable {
       case leafValidity, intermediateValidity, missingIntermediate
       case noSubjectAlternativeName
-      /// The chain breaks one of Go's rules. A reload or a sync tolerates a `Cause` that the
-      /// current chain has too. `isLeaf` is part of the cause, so that a fault of the current CA
-      /// does not excuse the same fault in a new leaf.
+      /// The chain breaks one of Go's rules. A reload, a hook or a sync tolerates a `Cause` that
+      /// the current chain has too. `isLeaf` is part of the cause, so that a fault of the current
+      /// CA does not excuse the same fault in a new leaf.
       case go(GoRule, isLeaf: Bool)
       /// The system's CAs verify the previous chain, but not the new one.
       case lostSystemTrust
@@ -227,9 +227,9 @@ package struct CertificateVerdict: Sendable {
     return hasLinkAboveTop(previous) && !hasLinkAboveTop(chain)
   }
 
-  /// Whether the file has the wrong intermediate, as when a leaf from a new CA comes with the old
-  /// CA's intermediate. Any intermediate in the file shows that clients need one. False if the
-  /// previous chain lacked its own leaf's issuer too.
+  /// Whether a leaf from a new CA comes with the wrong intermediate, such as the old CA's. The
+  /// leaf's issuer is then in neither chain, although the intermediate shows that clients need one.
+  /// False if the previous chain lacked its own leaf's issuer too.
   private func hasWrongIntermediate(since previous: CertificateChain) -> Bool {
     let isIssuerUnknown = [chain, previous].allSatisfy { $0.issuers(of: chain.leaf).isEmpty }
     let hasIntermediate = chain.certificates.dropFirst().contains { !$0.isSelfSigned }

@@ -146,9 +146,9 @@ final class RevocationList: @unchecked Sendable {
     ]
   }
 
-  /// Whether this CRL is `other`, or a newer CRL with the same issuer and scope. The two CRLs may
-  /// come from different reloads. So this cannot compare `series`, which contains a key's memory
-  /// address.
+  /// Whether this CRL is `other`, or a newer CRL with the same issuer, key identifier and scope.
+  /// The two CRLs may come from different reloads. So this cannot compare `series`, which contains
+  /// a key's memory address.
   func replaces(_ other: RevocationList) -> Bool {
     // Both CRLs are valid as long as their objects exist.
     if unsafe X509_CRL_match(pointer, other.pointer) == 0 { return true }
