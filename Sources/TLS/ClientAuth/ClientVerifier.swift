@@ -36,9 +36,9 @@ final class ClientVerifier {
 
   /// Whether the client would still be accepted: see `TLSSession.isClientTrusted`.
   ///
-  /// After the client CA is replaced, a connection survives if its client sent a cross-certificate
-  /// from the new CA. A resumed session stores no such certificate, so its client gets one `403`
-  /// and must reconnect.
+  /// After the client CA is replaced, a client of the old CA stays trusted if it sent a
+  /// cross-certificate from the new CA. A resumed session lacks that cross-certificate, because
+  /// tickets do not store it. So a client that has resumed gets one `403`, and must reconnect.
   func isTrusted(_ ssl: OpaquePointer, at now: MonotonicTime) -> Bool {
     // Read the generation before verifying, so that the next call notices a concurrent reload.
     let generation = store.generation
@@ -126,9 +126,9 @@ extension ClientVerifier {
   /// Whether the session's full handshake, in which the client proved that it has its private key,
   /// was at most one ticket lifetime ago.
   ///
-  /// In TLS 1.3, each resumption issues a new ticket. Without this limit, an attacker who forged a
-  /// ticket with a stolen ticket key could go on resuming after that key has expired
-  /// (RFC 8446 §4.6.1).
+  /// Without this limit, an attacker who forged one ticket with a stolen ticket key could go on
+  /// resuming after that key has expired. That is because in TLS 1.3, each resumption issues a new
+  /// ticket under the current key (RFC 8446 §4.6.1).
   private static func isRecent(_ session: OpaquePointer?) -> Bool {
     var bytes: UnsafeMutableRawPointer?
     var count = 0

@@ -12,9 +12,9 @@ import COpenSSL
 /// - It stops at the first trusted CA, and so misses a revoked CA higher up.
 struct RevocationPolicy: Sendable {
   let crls: [RevocationList]
-  /// The client CAs that descend from a revoked CA. Their clients are not rejected outright,
-  /// because a CA can have a second certificate that is not revoked. Such a client needs a path to
-  /// a root on which nothing is revoked (RFC 5280 §6.1).
+  /// The client CAs that descend from a revoked CA. Their clients are accepted only if another
+  /// path, without a revoked certificate, leads to a root (RFC 5280 §6.1). That path can exist
+  /// because a CA may have a second, unrevoked certificate.
   private let tainted: [Certificate]
   /// The unrevoked roots and their unrevoked descendants; nil if `tainted` is empty.
   private let unrevoked: CertificateStore?
@@ -31,9 +31,9 @@ struct RevocationPolicy: Sendable {
     // Store only CAs that lead to a root. OpenSSL picks the first issuer that fits and does not
     // backtrack, so a CA without such a path could get a good client rejected.
     let roots = others.filter { $0.hasSigned($0) }
-    // The flag makes OpenSSL check a root's own signature. Without it, OpenSSL can mistake a
-    // certificate for a root if it has equal subject and issuer, and no key identifiers. A CA
-    // issues such a certificate when its old key signs its new key.
+    // When a CA's old key signs its new key, the resulting certificate has equal subject and
+    // issuer. If it has no key identifiers, OpenSSL can mistake it for a root. The flag prevents
+    // that, by making OpenSSL check that a root has signed itself.
     unrevoked = try CertificateStore(
       trusting: roots + Self.descendants(of: roots, among: others),
       flags: X509_V_FLAG_CHECK_SS_SIGNATURE)

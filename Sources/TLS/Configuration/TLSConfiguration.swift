@@ -136,7 +136,7 @@ package struct ClientVerification: Equatable, Sendable {
       reason: "its CA names take \(bytes) bytes; a handshake has room for \(namesBytesMax)")
   }
 
-  /// Reads the CRLs. Both lists are empty if no CRL file is configured.
+  /// Both lists are empty if no CRL file is configured.
   func readRevocationLists(
     of authorities: CertificateChain
   ) throws(TLSError) -> (content: [RevocationList], skipped: [TLSWarning]) {

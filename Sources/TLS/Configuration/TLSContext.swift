@@ -112,8 +112,8 @@ extension TLSContext {
     credentials.flatMap { $0.verdict(at: now).rejections }
   }
 
-  /// Prepares a comparison of each of this context's pairs with the current chain, which is read
-  /// from `path`. If that file is missing or unusable, each result's `current` is nil.
+  /// The input of `PairDecision` for each of this context's pairs, as a renewal of the chain in the
+  /// file `path`. If that file is missing or unusable, each result's `current` is nil.
   ///
   /// - Throws: if the file exists but cannot be read.
   package func replacements(of path: String, isClientCertificate: Bool) throws(TLSError)
@@ -182,7 +182,8 @@ extension TLSContext {
   private var trial: TrialHandshake { TrialHandshake(credentials: credentials, policy: policy) }
 
   /// Whether ordinary clients might be unable to connect: AES-128-GCM is off in TLS 1.3, or no key
-  /// is RSA or P-256. Only then are the settings worth a trial handshake at each start.
+  /// is RSA or P-256. Checking this first saves ordinary settings the cost of a trial handshake at
+  /// each start.
   private var hasUncommonSettings: Bool {
     !policy.cipherSuites.split(separator: ":").contains("TLS_AES_128_GCM_SHA256")
       || !facts.contains { $0.key.hasPrefix("RSA") || $0.key.hasSuffix("P-256") }

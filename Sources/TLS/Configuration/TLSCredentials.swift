@@ -126,9 +126,9 @@ final class TLSCredentials: Sendable {
   /// Finds the certificate that the context's security level rejects, because OpenSSL's own error
   /// does not name it. Like OpenSSL, this tries the leaf first, and then the chain in order.
   ///
-  /// OpenSSL 3.0.20 applies the level to signatures too. There, a SHA-1 signature on any
-  /// certificate but a root stops the daemon from starting. With OpenSSL 3.5.9, only
-  /// `CertificateVerdict` finds a weak signature.
+  /// OpenSSL 3.0.20 applies the level to keys and signatures, so a SHA-1 signature below the root
+  /// stops the daemon from starting. OpenSSL 3.5.9 applies it only to keys, which leaves weak
+  /// signatures to `CertificateVerdict`.
   private func weakness(_ error: OpenSSLError, in context: OpaquePointer) throws(TLSError)
     -> TLSError
   {

@@ -218,6 +218,6 @@ struct Cipher {
       || SSL_CIPHER_get_cipher_nid(pointer) == NID_undef
   }
 
-  /// OpenSSL's name of the cipher, which is a constant, null-terminated string.
+  /// OpenSSL returns a constant, null-terminated string.
   var name: String { unsafe String(cString: SSL_CIPHER_get_name(pointer)) }
 }

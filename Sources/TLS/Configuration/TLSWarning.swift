@@ -17,9 +17,9 @@ package enum TLSWarning: Hashable, Sendable {
   case missingIssuer(path: String, subject: String, issuer: String)
   case chainTooLarge(path: String, bytes: Int)
   case lostCrossCertificate(path: String, root: String)
-  /// The file lacks the issuer of the intermediate `subject`, and continues with `next` instead.
-  /// Either an intermediate is missing, or the issuer is a root that clients have and `next` is not
-  /// needed.
+  /// The file lacks the issuer of the intermediate `subject`, and continues with `next` instead. If
+  /// that issuer is a root that clients have, `next` is merely unneeded. Otherwise the chain has a
+  /// gap.
   case gapOrSpare(path: String, subject: String, issuer: String, next: String)
   case expired(path: String, subject: String, notAfter: Int64)
   case notYetValid(path: String, subject: String, notBefore: Int64)
@@ -54,11 +54,11 @@ package enum TLSWarning: Hashable, Sendable {
   case weakCiphers(names: [String])
   case revocationListExpired(path: String, issuer: String, nextUpdate: Int64)
   case revocationListsRemoved(path: String, issuer: String)
-  /// A reload has removed the client CA `authority`. A CA with the same name but another key does
-  /// not replace it.
+  /// A reload has removed the client CA `authority`. CAs are compared by key, so the file may still
+  /// have a CA of that name.
   case clientAuthorityRemoved(path: String, authority: String)
-  /// The clients of `issuer` are rejected: no client CA has signed its CRL, and the CRL is too
-  /// large to verify in each handshake.
+  /// No client CA has signed the CRL of `issuer`, so each handshake would have to verify that CRL.
+  /// It is too large for that, so the clients of `issuer` are rejected.
   case revocationListUnverified(path: String, issuer: String)
   /// The clients of `authority` are rejected, because of a fault in that CA or its CRL. `reason` is
   /// OpenSSL's text.

@@ -16,7 +16,8 @@ package struct ChainExpiry: Equatable, Sendable {
 
   /// Finds the chain's first CA to expire, and verifies the server again as of one second after
   /// that expiry. If that succeeds, the CA is not needed, and the search continues in the new
-  /// chain. So reissued CAs, retired roots and cross-certificates need no rules here.
+  /// chain. Because OpenSSL builds each chain, this code needs no rules for reissued CAs, retired
+  /// roots or cross-certificates.
   ///
   /// - Parameter verification: a valid `X509_STORE_CTX` that has succeeded. Neither it nor
   ///   OpenSSL's error queue is changed.

@@ -1,8 +1,8 @@
 /// The last good content of each file of a configuration.
 ///
-/// If a file is unusable, `init` keeps its old content, and still replaces the other files. So
-/// every check that concerns a single file must run in `init`: a later failure would block good
-/// files too.
+/// If a file is unusable, `init` keeps its old content, and still replaces the other files. A
+/// failure after `init` can discard the whole reload, so every check of a single file must run in
+/// `init`.
 struct CredentialFiles {
   private let configuration: TLSConfiguration
   /// One entry for each pair of the configuration, in its order.

@@ -148,8 +148,8 @@ package struct CredentialWatch {
     result.hasNewTicketKey = applyTicketKeys()
   }
 
-  /// Keeps the old pair if the new one is worse. Client CAs and CRLs have no such fallback, because
-  /// the old ones could accept a client that the new ones reject.
+  /// Keeps the old pair if the new one is worse. New client CAs and CRLs are not compared like
+  /// this, because keeping the old ones could admit a client that the new ones reject.
   private mutating func revertRejectedCertificates(
     _ next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) {

@@ -105,8 +105,8 @@ extension TLSFailure {
       return
     }
     guard error.library == ERR_LIB_SSL else {
-      // Other OpenSSL libraries report errors for bad data from the client (a point that is not on
-      // its curve, a broken certificate) and for a lack of memory.
+      // An error from another part of OpenSSL means either a lack of memory, or bad data from the
+      // client, such as a broken certificate or a point that is not on its curve.
       self.init(error.isFatal ? .internalError : .protocolViolation, detail: error.code)
       return
     }

@@ -47,8 +47,8 @@ package final class TicketKeyRing: Sendable {
     keys = Mutex(Keys(encrypting: key, decrypting: [key], rotated: now))
   }
 
-  /// Creates a ring with the random keys of an earlier process. Rotations that were due meanwhile
-  /// are caught up, so each key expires when it would have in that process.
+  /// Creates a ring with the random keys of an earlier process. It makes up for the rotations that
+  /// were missed in between, so each key expires when it would have in that process.
   ///
   /// - Throws: `.library` if OpenSSL has no random bytes.
   package init(_ state: TicketKeyState, at now: Int64) throws(TLSError) {

@@ -26,8 +26,8 @@ package struct TicketKeyState: Sendable {
 
   /// The newest key first; at least one.
   let keys: [TicketKey]
-  /// The Unix time of the last rotation. If a restart delayed that rotation, this is the time at
-  /// which it was due.
+  /// The Unix time of the last rotation. A rotation that was missed while the daemon was stopped
+  /// counts at its scheduled time.
   package let rotated: Int64
 
   init(keys: [TicketKey], rotated: Int64) {

@@ -87,7 +87,8 @@ struct CertificateChain: Sendable {
     guard let owner = index(of: key) else { return nil }
     var rest = certificates
     let leaf = rest.remove(at: owner)
-    // If this certificate has signed another, the operator has given a CA's key by mistake.
+    // If the key's certificate is not first and has signed another, it is a CA: the operator has
+    // given the CA's key by mistake.
     if owner > 0, rest.contains(where: leaf.hasSigned) { return nil }
     let crossSigned = Self.crossSignedRoots(among: rest, at: now)
     rest.removeAll { crossSigned.contains(where: $0.isSame) }
@@ -112,11 +113,12 @@ struct CertificateChain: Sendable {
   /// The part of an ordered chain that a handshake sends. It omits a new root if the chain has a
   /// valid cross-certificate for that root.
   ///
-  /// A client that trusts the new root has it already. And wherever it is sent, some client fails:
+  /// A client that trusts the new root has it already. Sending that root would make some client
+  /// fail, whatever its position in the chain:
   ///
-  /// - Before its cross-certificate: OpenSSL, if it trusts only the old root.
-  /// - Last: Java, if it trusts only the old root.
-  /// - After the old root: GnuTLS, if it trusts only the new root.
+  /// - If it precedes its cross-certificate, an OpenSSL client with only the old root fails.
+  /// - If it comes last, a Java client with only the old root fails.
+  /// - If it follows the old root, a GnuTLS client with only the new root fails.
   ///
   /// - Parameter now: Unix time.
   func sent(at now: Int64) -> CertificateChain {
@@ -215,8 +217,8 @@ struct CertificateChain: Sendable {
   /// A warning about the first certificate that is not followed by its issuer, or nil.
   ///
   /// - A root needs no issuer.
-  /// - The last certificate needs none either, because clients have its root. But a leaf alone gets
-  ///   a warning, because few CAs work without an intermediate.
+  /// - The last intermediate needs none either, because clients have its root. A leaf does need its
+  ///   issuer, because few CAs work without an intermediate.
   /// - The cross-signed roots that `ordered` puts last are not checked. They may be the issuer of
   ///   any earlier certificate.
   func brokenLink(path: String) -> TLSWarning? {

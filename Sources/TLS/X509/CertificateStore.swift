@@ -21,7 +21,7 @@ final class CertificateStore: @unchecked Sendable {
     unsafe pointer = store
     self.crls = crls
     // The store is valid until `deinit`, and takes its own reference to each certificate and CRL.
-    // The callback only acts on the CRL check, if `flags` enables that.
+    // The callback handles only CRL errors, so it has no effect unless `flags` enables CRL checks.
     unsafe X509_STORE_set_verify_cb(store, RevocationPolicy.verifyCallback)
     guard anchors.allSatisfy({ unsafe X509_STORE_add_cert(store, $0.pointer) == 1 }),
       crls.allSatisfy({ unsafe X509_STORE_add_crl(store, $0.pointer) == 1 }),

@@ -153,14 +153,14 @@ package struct CertificateVerdict: Sendable {
     return CertificationPath(verified: verified)
   }
 
-  /// Whether `pathOfClients` must build the path to a root that this host trusts, because that path
-  /// could change the verdict. False for an ordinary chain, since reading the system's CAs is slow.
+  /// Whether the path to a root that this host trusts could give another verdict than the file's
+  /// own path. If not, `pathOfClients` avoids the slow reading of the system's CAs.
   private func needsKnownRoots(_ go: GoVerdict) -> Bool {
     // If the file lacks the leaf's issuer, only this host's CAs can supply it. OpenSSL's strict
     // checks and Go's comparison of issuer names both need that issuer.
     let isLeafAlone = path.certificates.count == 1 && !path.top.isSelfSigned
-    // Clients may use a weakly signed certificate that `path` avoids: if a CA has two certificates,
-    // OpenSSL takes the first.
+    // If the file has two certificates of one CA, OpenSSL's clients take the first, even if its
+    // signature is weak. `path` may have the other, so check the whole file.
     let hasOddSignature = chain.certificates.contains {
       !$0.isSelfSigned && CertificateFields($0)?.hasAllowedSignature == false
     }
@@ -219,8 +219,8 @@ package struct CertificateVerdict: Sendable {
   }
 
   private func hasLostLink(since previous: CertificateChain) -> Bool {
-    // Whether `chain` can extend the new path beyond its last certificate, `path.top`. That takes a
-    // valid intermediate. If `path.top` is a root, it takes a valid cross-certificate.
+    // Whether `chain` has a valid intermediate or cross-certificate that would extend the new path
+    // beyond its last certificate.
     func hasLinkAboveTop(_ chain: CertificateChain) -> Bool {
       chain.issuers(of: path.top).contains { !$0.isSelfSigned && $0.isValid(at: now) }
     }
@@ -238,8 +238,8 @@ package struct CertificateVerdict: Sendable {
   }
 
   /// Rejects the chain if the leaf, or the intermediate that signed it, is expired or not valid
-  /// yet. An unneeded certificate gets only a warning. So does a higher issuer, which may be a
-  /// cross-certificate that clients no longer need.
+  /// yet. Any other certificate gets only a warning, because clients may not need it. Even a higher
+  /// issuer may be just an obsolete cross-certificate.
   private mutating func checkDates() {
     let needed = chain.neededByClients(at: now, roots: roots)
     for certificate in chain.certificates {

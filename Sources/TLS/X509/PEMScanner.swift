@@ -224,9 +224,9 @@ extension Span<UInt8> {
       && [[0xFE, 0xED, 0xFE, 0xED], [0xCE, 0xCE, 0xCE, 0xCE]].contains((0..<4).map { self[$0] })
   }
 
-  /// Whether the bytes begin with a DER SEQUENCE. Its tag, 0x30, is also the character "0". So, to
-  /// rule out text, this requires a long-form length, or an INTEGER as the first element. Short
-  /// keys have the latter.
+  /// Whether the bytes begin with a DER SEQUENCE. Its tag, 0x30, is also the character "0". To rule
+  /// out text, the length must have the long form (128 bytes or more). A shorter key is recognised
+  /// by its first element, an INTEGER.
   fileprivate var beginsWithDER: Bool {
     count > 2 && self[0] == 0x30 && ((0x80...0x84).contains(self[1]) || self[2] == 0x02)
   }

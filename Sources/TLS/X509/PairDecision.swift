@@ -2,21 +2,22 @@
 ///
 /// The install and setup commands are strict, because an operator is there to correct the fault.
 /// The other callers run unattended. They reject only a pair that is worse than the current one,
-/// because a mistaken rejection lets the current certificate expire. Numbers are exit codes.
+/// because a mistaken rejection lets the current certificate expire. The table shows what each
+/// caller does. A number is the exit code of a command that refuses the pair.
 ///
 /// | The new pair | Install or setup command | Reload, certbot hook, AWS module | Sync |
 /// |---|---|---|---|
-/// | shares no name | 65 | skip (the hook exits with 0) | reject |
+/// | has none of the current names | 65 | skip (the hook exits with 0) | reject |
 /// | lacks some names | 65 | install, with a warning | reject until the last day |
 /// | is rejected by clients | 69 | reject if the fault is new | reject if the fault is new |
 /// | loses the system's trust | 69 | reject until the last sixth | reject until the last day |
 /// | ends at an unknown CA | 69 | install | reject until the last day |
 /// | loses a needed clientAuth | 69 | reject, but a reload installs | reject |
-/// | is older | 0; see `Caller.setupCommand` | install | reject, unless `isCurrentFromSource` |
+/// | is older | install, but see `hasRecord` | install | reject, unless `isCurrentFromSource` |
 /// | becomes valid within an hour | 69 | wait | reject until then |
 ///
-/// - "The last sixth" and "the last day" are the end of the current leaf's lifetime. If that sixth
-///   is shorter than a day, it counts as the last day.
+/// - "The last sixth" and "the last day" are parts of the current leaf's lifetime. A sync rejects
+///   until both have begun.
 /// - Once the current leaf has expired, an unattended caller objects only to a pair that shares no
 ///   name. A sync also still objects to an older pair.
 /// - "Wait" means that the hook installs the pair, and the daemon serves it once it is valid. The
@@ -107,9 +108,8 @@ private struct Rules {
       current, file: replacement.file, replacing: nil, roots: replacement.roots, now: now)
     currentRejections = verdict.rejections.map(\.cause).filter { $0 != .leafValidity }
     if isSync {
-      // A sync stays strict until the current leaf's last day, and a reload or a hook only until
-      // the last sixth of its lifetime. A sync can afford that, because it retries each minute, and
-      // its rejection raises an alert.
+      // A sync can afford to reject renewals until the current leaf's last day, because it retries
+      // each minute, and its rejection raises an alert.
       isCurrentUseless = now > leaf.notAfter
       isUrgent = now >= max(leaf.lastSixthStart, leaf.notAfter - Self.day)
     } else {

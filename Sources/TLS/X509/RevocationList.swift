@@ -180,8 +180,7 @@ final class RevocationList: @unchecked Sendable {
       nextUpdate: CertificateFacts.seconds(end))
   }
 
-  /// A warning if no client CA has signed the CRL, and it is too large to verify in each handshake.
-  /// The clients of its issuer are then rejected.
+  /// A warning if this CRL locks out its issuer's clients: see `unverifiedBytesMax`.
   func warning(path: String) -> TLSWarning? {
     unsafe isLarge && signers.isEmpty
       ? .revocationListUnverified(path: path, issuer: issuer) : nil
@@ -207,8 +206,8 @@ final class RevocationList: @unchecked Sendable {
     defer { unsafe CRYPTO_free(bytes, #fileID, #line) }
     guard count > 0, let method = unsafe method else { return nil }
     var start = unsafe UnsafePointer(bytes)
-    // The caller has locked `decoding`. If another library decodes a CRL meanwhile, that CRL gets
-    // `method` but no `RevocationList`, so `isSigned` returns 0 for it.
+    // The caller has locked `decoding`. Another library ignores that lock, so a CRL that it decodes
+    // meanwhile gets `method` too. `isSigned` rejects that CRL, because it has no `RevocationList`.
     unsafe X509_CRL_set_default_method(method)
     defer { X509_CRL_set_default_method(nil) }
     guard let copy = unsafe d2i_X509_CRL(nil, &start, Int(count)) else { return nil }

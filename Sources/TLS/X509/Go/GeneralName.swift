@@ -44,9 +44,9 @@ enum GeneralName {
     }
   }
 
-  /// Whether Go can check this name against name constraints: an email address, DNS name or URI
-  /// needs a valid domain. Go demands this as soon as a CA has any constraint that Go reads, even
-  /// for another type of name.
+  /// False for an email address, DNS name or URI without a valid domain. Go cannot check such a
+  /// name against name constraints. So it rejects the name if a CA has any constraint that Go
+  /// reads, even for another type of name.
   var canBeConstrained: Bool {
     switch self {
     case .email, .dns, .uri: domain != nil

@@ -69,9 +69,9 @@ struct GoVerdict {
         faults.append(Fault(rule: rule, certificate: certificates[depth]))
       }
     }
-    // The path's last certificate may be a trusted root that the server does not send. Go ignores
-    // such a root if it cannot parse it, so add its parsing faults too. Omit the key size, which Go
-    // limits only in certificates that the server sends.
+    // The path's last certificate may be a trusted root that the server does not send. If Go cannot
+    // parse that root, Go does not trust it, so the root's parsing faults count too. Omit the key
+    // size, which Go limits only in certificates that the server sends.
     if fileFaults.contains(where: { $0.certificate.isSame(as: top) }) { return faults }
     return faults + Self.parse(top).filter { $0.rule != .keySize }
   }
