@@ -20,7 +20,7 @@ package final class Lifecycle: Sendable {
     /// A quick restart: the client ports stop without a drain, and health checks pass meanwhile.
     /// `keepsHolds` is false if this process has no target. Its holds then end at once.
     case restarting(StopSchedule, keepsHolds: Bool)
-    /// All listeners close, and open requests are finished.
+    /// All listeners stop accepting, and open requests are finished.
     case stopping(StopSchedule)
     case forceClosing
   }

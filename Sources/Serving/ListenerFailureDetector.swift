@@ -24,8 +24,8 @@ struct ListenerFailureDetector {
   mutating func update(_ new: [Outcome: UInt64], now: MonotonicTime) -> Outcome? {
     var counts = new.merging(totals, uniquingKeysWith: -).filter { $0.value > 0 }
     totals = new
-    // Count all responses on kept-alive connections as one success. They show that some clients
-    // work. But counted one by one, they could hide that every new connection fails.
+    // Count this sample's responses on kept-alive connections as a single success. If each counted,
+    // a few busy clients could hide that every new connection fails.
     if counts[.servedAgain] != nil { counts[.served, default: 0] += 1 }
     counts[.servedAgain] = nil
     if let last = samples.last, now - last.time >= Self.memory { samples = [] }

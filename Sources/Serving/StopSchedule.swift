@@ -11,8 +11,9 @@ package struct StopSchedule: Equatable, Sendable {
   /// When the passthrough port stops accepting, if its sockets come from systemd. New clients then
   /// wait in the backlog for the next process.
   package let acceptEnd: MonotonicTime
-  /// One second before `deadline`, or less with a short timeout. From this time, a relay closes
-  /// once its node has responded. The HTTP ports begin to stop by then, even if relays remain.
+  /// One second before `deadline`, or less with a short timeout. From this time, a short silence
+  /// closes a relay whose node has responded. The HTTP ports begin to stop by then, even if relays
+  /// remain.
   package let lastSecond: MonotonicTime
   /// Just before `deadline`. From this time, a short silence closes a relay even if its node has
   /// not responded. So only requests in flight are left to be force-closed.

@@ -5,7 +5,7 @@ enum BodyDiscard {
   case none
   case length(UInt64)
   /// The content is limited by `--max-body`. The framing (size lines, extensions, trailers) has its
-  /// own limit, because chunks of one byte have far more framing than content.
+  /// own limit. Otherwise a client could send far more than `--max-body`, in chunks of one byte.
   case chunked(ChunkedDecoder, contentLeft: UInt64, framingLeft: UInt64)
 
   enum Result {

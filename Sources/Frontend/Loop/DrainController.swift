@@ -29,9 +29,9 @@ final class DrainController {
   /// client can then still get a response with `Connection: close`. New clients wait for the next
   /// process meanwhile.
   private static let lastResponseTime: Duration = .milliseconds(250)
-  /// How long a quick restart waits for a client to continue its handshake. It is short, because
-  /// new clients wait for the next process meanwhile. It allows for two round trips on a long path,
-  /// and a retransmission.
+  /// How long a quick restart allows for a client's whole handshake: two round trips on a long
+  /// path, and a retransmission. It is short, because new clients wait for the next process
+  /// meanwhile.
   private static let restartHandshakeTime: Duration = .seconds(2)
   /// The cost of a handshake with an RSA-4096 key, assumed until a full handshake is measured.
   private static let worstHandshakeCost: Duration = .milliseconds(5)
@@ -49,7 +49,7 @@ final class DrainController {
   /// A response may close its connection this long before the scheduled time. That is safer than
   /// closing an idle connection, which can race with a new request (RFC 9112 §9.5).
   private var lead = Duration.seconds(1)
-  /// The latest time in `schedule`. The worker accepts connections until then.
+  /// When the schedule ends. The worker accepts connections until then.
   private(set) var scheduleEnd = MonotonicTime.zero
   /// During a stop, holds end at this time. It is earlier than the stop's deadline, so that a
   /// client can still finish sending its request's body.
@@ -121,9 +121,9 @@ final class DrainController {
     schedule[token] ?? max(scheduleEnd, state.schedulesEnd + min(lead, Self.lastResponseTime))
   }
 
-  /// When a quick restart gives up on a handshake that has waited for its client since `since`.
-  /// That client has sent no request yet. The handshake stays open while any worker still accepts,
-  /// because until then it does not delay the next process.
+  /// When a quick restart gives up on a handshake whose timeout counts from `since`. That client
+  /// has sent no request yet. The handshake stays open while any worker still accepts, because
+  /// until then it does not delay the next process.
   func handshakeEnd(waitingSince since: MonotonicTime) -> MonotonicTime {
     max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }
