@@ -50,9 +50,9 @@ package struct ConnectionBudget: Equatable, Sendable {
 
   /// How many arenas malloc may have; nil if each thread may have its own.
   ///
-  /// With an arena for each worker, a small container on a host with many CPUs could exceed its
-  /// memory limit. An arena keeps its peak memory until it is trimmed, and each worker may at some
-  /// time have used all connection slots.
+  /// An arena keeps its peak memory until it is trimmed, and any worker may at some time use all
+  /// connection slots. With an arena for each worker, those peaks could add up to more than a small
+  /// container's memory limit, if the host has many CPUs.
   package func arenasMax(workers: Int) -> Int? {
     guard workers > 3, let memoryBytes else { return nil }
     let arenas = max(2, Int(memoryBytes >> 28))

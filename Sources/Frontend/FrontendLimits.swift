@@ -22,8 +22,8 @@ package struct FrontendLimits: Sendable {
     /// The time for the TLS handshake, from `accept` or the PROXY header. Time in the handshake
     /// queue does not count.
     package var handshake = Timeout(seconds: 10)
-    /// Replaces `handshake` while the handshake is queued. The default, 60 s, is how long Vault's
-    /// clients wait.
+    /// Replaces `handshake` while the handshake is queued. The default, 60 s, is the request
+    /// timeout of Vault's clients.
     package var handshakeQueue: Timeout { Timeout(.nanoseconds(6 * handshake.nanoseconds)) }
     /// How long a handshake may be queued before the queue counts as congested.
     package var handshakeDelayTarget: Duration = .milliseconds(50)
@@ -42,13 +42,13 @@ package struct FrontendLimits: Sendable {
     package var orphan: Timeout { Timeout(.nanoseconds(6 * linger.nanoseconds)) }
     /// How long a stop waits for in-flight requests.
     package var shutdown = Timeout(seconds: 20)
-    /// A stop spreads the closing of idle connections over at most this time, because their clients
-    /// reconnect at once.
+    /// A stop spreads the closing of idle connections over at most this time. Otherwise their
+    /// clients would all reconnect at once.
     package var closeSpread = Timeout(seconds: 5)
     /// How long a stop waits for the first byte on a new connection.
     package var shutdownFirstByte = Timeout(seconds: 1)
-    /// How long a connection must have been idle or stalled before it can be evicted. A healthy
-    /// client sends its next message sooner, even over a long distance.
+    /// How long a connection must have been idle or stalled before it can be evicted. This protects
+    /// a client that is merely distant, since a round trip takes less time.
     package var evictionGrace: Duration = .seconds(1)
   }
 
@@ -93,8 +93,8 @@ package struct FrontendLimits: Sendable {
     package var sliceBytes = 128 << 10
     package var sliceReads = 16
     package var sliceRequests = 64
-    /// A large response uses up more of `sliceRequests`: one more request for each multiple of this
-    /// size.
+    /// Against `sliceRequests`, a response counts as one request, plus one for each multiple of
+    /// this size.
     package var responseBytesPerRequest = 512
   }
 

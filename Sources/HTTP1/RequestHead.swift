@@ -28,8 +28,8 @@ package struct RequestHead: Equatable, Sendable {
   package func field(
     _ name: StaticString, in bytes: Span<UInt8>, after previous: Range<Int>? = nil
   ) -> Range<Int>? {
-    // `endOfFieldValue` stops at a control byte other than HTAB. That must be the line's CRLF,
-    // because the parser has refused any other.
+    // Skip to the start of the next line. `endOfFieldValue` finds the line's CRLF, because the
+    // parser has refused all other control bytes at which it stops.
     var start = bytes.endOfFieldValue(from: (previous ?? target.range).upperBound) + 2
     while start < headBytes - 2 {
       let colon = bytes.endOfToken(from: start)
@@ -43,7 +43,7 @@ package struct RequestHead: Equatable, Sendable {
   }
 }
 
-/// The part of a request's target that goes into `Location`.
+/// The part of a request target (the URL in the request line) that goes into `Location`.
 package struct RequestTarget: Equatable, Sendable {
   /// The offsets of the path and query in the head, exactly as the client wrote them. The range
   /// begins with `/`, unless `needsSlash` is true; then it is empty or begins with `?`.
@@ -56,10 +56,10 @@ package struct RequestTarget: Equatable, Sendable {
   /// How many bytes in `range` are not ASCII. Java sends raw UTF-8 in paths, and curl in queries.
   package var nonASCIICount = 0
 
-  /// The offsets of the path, without the query.
   package var path: Range<Int> { range.lowerBound..<pathEnd }
 
-  /// The target's length in a `Location`, where each non-ASCII byte takes three (RFC 3986 §2.1).
+  /// The length in a `Location`, where percent-encoding turns each non-ASCII byte into three (RFC
+  /// 3986 §2.1).
   package var encodedCount: Int { (needsSlash ? 1 : 0) + range.count + 2 * nonASCIICount }
 }
 

@@ -11,7 +11,7 @@ struct RequestLine {
 
   private var phase = Phase.start
   private var partStart = 0
-  /// The offset of the first `?` of the target; nil if there is none.
+  /// The offset of the first `?` in the request target; nil if there is none.
   private var query: Int?
   private var nonASCIICount = 0
 
@@ -91,7 +91,7 @@ struct RequestLine {
     begin(.targetStart, at: position)
   }
 
-  /// Recognises the form of the target by its first byte, and refuses unsupported forms at once.
+  /// Recognises the request target's form by its first byte, and refuses unsupported forms at once.
   private mutating func readTargetStart(
     _ bytes: Span<UInt8>, _ position: Int
   ) throws(RequestError) {

@@ -88,17 +88,17 @@ package enum ParseResult: Equatable, Sendable {
   case failed(RequestError)
 }
 
-/// The limits above which a request is refused. All limits of this module are defined here.
+/// All limits of this module. A request that exceeds one is refused with the status in brackets.
 package struct MessageLimits: Equatable, Sendable {
-  /// The request line with its CRLF, and any empty line before it. Above it: 414.
+  /// The request line with its CRLF, and any empty line before it (414).
   package var requestLineBytesMax = 16_384
-  /// From the request line to the empty line, including both. Above it: 431.
+  /// From the request line to the empty line, including both (431).
   package var headBytesMax = 32_768
-  /// Field lines in a head. Above it: 431.
+  /// Field lines in a head (431).
   package var fieldsMax = 100
-  /// The line before a chunk: its size, its extensions and its CRLF. Above it: 400.
+  /// The line before a chunk: its size, its extensions and its CRLF (400).
   package var chunkSizeLineBytesMax = 256
-  /// The section after the last chunk, with its empty line. Above it: 400.
+  /// The section after the last chunk, with its empty line (400).
   package var trailerBytesMax = 8_192
 
   package init() {}

@@ -4,8 +4,8 @@
 /// prepared bytes in its properties.
 package protocol Responder: AnyObject {
   /// - Parameters:
-  ///   - bytes: the bytes from which `head` was parsed; its offsets refer to them.
-  ///   - output: has capacity for `responseBytesMax` bytes and the target's `encodedCount`.
+  ///   - bytes: the raw request, into which the offsets in `head` point.
+  ///   - output: has room for `responseBytesMax` bytes, plus the request's encoded path and query.
   func respond(
     to head: RequestHead, bytes: Span<UInt8>, context: ResponseContext,
     into output: inout OutputSpan<UInt8>
@@ -29,9 +29,9 @@ package protocol Responder: AnyObject {
   /// - Parameter waited: how long ago the request arrived.
   func holdTime(waited: Duration) -> Duration
 
-  /// Whether the last `.hold` counts in metrics and reports. False while the target has been
-  /// suspect for under 50 ms, which is usually jitter. The request may still count later, if it is
-  /// retried and held again.
+  /// Whether the last `.hold` counts in metrics and in the `FailoverReport`. False while the active
+  /// node has been suspect for under 50 ms, because that is usually jitter. The request may still
+  /// count later, if it is retried and held again.
   var isHoldCounted: Bool { get }
 
   /// - Parameter isAbandoned: the client has closed its connection.
@@ -40,7 +40,7 @@ package protocol Responder: AnyObject {
   /// Counts a 503. It is not called for a health check, or for a client that abandoned its hold.
   func countRefusal()
 
-  /// The maximum size of a response in bytes, without the request's target.
+  /// The maximum size of a response in bytes, not counting the path and query in its `Location`.
   var responseBytesMax: Int { get }
 }
 

@@ -38,7 +38,7 @@ package struct ProxyHeaderParser: Sendable {
   }
 
   /// Whether a stream begins with the signature of either version. For version 1, the five bytes
-  /// `PROXY` are enough, because Vault takes any stream that begins with them for a header.
+  /// `PROXY` are enough, because Vault also recognises a header by those alone.
   package static func signature(in bytes: Span<UInt8>) -> ProxySignature {
     do {
       return try version(of: bytes) == nil ? .undecided : .present
@@ -93,8 +93,8 @@ package enum ProxyParseResult: Equatable, Sendable {
   case failed(ProxyHeaderError)
 }
 
-/// The PROXY headers that a listener expects. A listener that expects one accepts nothing else. If
-/// the header were optional, any client could claim any address (specification §2).
+/// Which PROXY header a listener requires. The header cannot be optional, because a client that
+/// connects directly could then send one and claim any address (specification §2).
 package enum ProxyProtocolMode: String, Sendable, CaseIterable {
   case off, v1, v2
   /// Version 1 or 2; their first bytes are different.
@@ -194,7 +194,7 @@ private let v2Signature: InlineArray<12, UInt8> = [
 ]
 
 extension Span<UInt8> {
-  /// The number of bytes from `start` that are the same as those of `literal`.
+  /// How many bytes from `start` match `literal`.
   func commonPrefix(with literal: StaticString, from start: Int = 0) -> Int {
     var length = 0
     while start + length < count, length < literal.utf8CodeUnitCount {

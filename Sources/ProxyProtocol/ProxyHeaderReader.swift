@@ -27,8 +27,8 @@ package struct ProxyHeaderReader {
     switch parsed {
     case .incomplete(let needs):
       // If the socket has more bytes than the peek returned, they have usually just arrived, so
-      // peek again. If that shows nothing new, they follow a TCP urgent byte, at which a peek
-      // stops. Refuse such a header, because the poller would wake the worker in a busy loop.
+      // peek again. If the second peek shows nothing new, a TCP urgent byte hides them. Refuse such
+      // a header, because the socket would stay readable and keep the worker in a busy loop.
       if socket.unreadBytes > count {
         guard count > seen else { return (peeked, .failed(.notProxyHeader)) }
         return read(socket, pool, parser, seen: count)
@@ -37,7 +37,8 @@ package struct ProxyHeaderReader {
     case .complete(_, let consumed):
       setLowWater(1, of: socket)
       guard case .bytes(consumed) = socket.discard(consumed) else { return (.endOfStream, nil) }
-    // Reset the low-water mark, because the health port reads a request even without a header.
+    // The health port now goes on to read a request. Reset the low-water mark, or the poller might
+    // not report that request's last bytes.
     case .failed: setLowWater(1, of: socket)
     }
     return (peeked, parsed)

@@ -54,9 +54,9 @@ package final class Acceptor {
   package private(set) var isStopped = false
 
   /// - Parameters:
-  ///   - batch: the most connections that it accepts from a listener in one iteration.
-  ///   - pausesAtLimit: whether to back off when no connection can be evicted. Pass false if the
-  ///     next iteration can always evict one.
+  ///   - batch: the most connections to accept from a listener in one iteration.
+  ///   - pausesAtLimit: whether to back off when no connection can be evicted. Pass false if
+  ///     eviction has no grace period, because the next iteration can then evict one.
   package init(
     _ group: LoopGroup, control: LoopControl, poller: Poller, batch: Int, pausesAtLimit: Bool = true
   ) throws(SystemError) {
@@ -88,8 +88,8 @@ package final class Acceptor {
   package func accept(from index: Int, count: Int? = nil, into sink: any ConnectionSink) {
     let socket = group.sockets[index]
     let slots = group.slots
-    // Accept no more connections than the backlog has. Asking for its length costs a tenth of an
-    // accept(2) that finds nothing.
+    // Ask for the backlog's length, to avoid a last accept(2) that finds nothing. That call would
+    // cost ten times as much as asking.
     for _ in 0..<min(count ?? batch, max(1, socket.connectionsWaiting)) {
       guard modes[index] == .polling else { return }
       let hasSlot = slots.tryAcquire()
@@ -251,8 +251,8 @@ package final class Acceptor {
       if case .paused = modes[index] { resume(index, now: sink.now) }
       accept(from: index, count: .max, into: sink)
     }
-    // Keep accepting until the listeners may close. At the connection limit, only the loop that
-    // frees a slot may be able to fill it from the backlog.
+    // Keep accepting until the listeners may close. At the connection limit, the backlog waits for
+    // free slots, and this loop can refill one as soon as its own connection closes.
     guard isForced || shutdown.mayClose(backlog: backlog) else {
       stopTime = sink.now + Self.backOff
       return

@@ -4,14 +4,14 @@ package import Sys
 /// the `--hold-max` permits.
 ///
 /// Known limit: held clients are all released at once, because the redirector cannot know a
-/// leader's capacity. That burst can make a new leader with PostgreSQL storage seal itself, unless
-/// Vault's `max_parallel` is lowered. Behind a plain load balancer, the leader seals itself too,
-/// but only at twice the load.
+/// leader's capacity. With PostgreSQL storage, that burst can exhaust the database's connections,
+/// so that the new leader seals itself. Lowering Vault's `max_parallel` prevents that. A plain load
+/// balancer has the same problem, at twice the load.
 package struct Hold {
   /// When the client was first held; nil if it never was.
   package private(set) var since: MonotonicTime?
   private var hasPermit = false
-  /// Whether the metrics and the failover report count this wait.
+  /// Whether the metrics and the `FailoverReport` count this wait.
   private var isCounted = false
 
   package init() {}
@@ -25,8 +25,8 @@ package struct Hold {
     return hasPermit
   }
 
-  /// Makes the wait count in the metrics and the failover report. Callers skip this while the
-  /// target has been suspect for under 50 ms, which is usually jitter.
+  /// Makes the wait count in the metrics and the `FailoverReport`. Callers skip this while the
+  /// target has been suspect for under 50 ms, because that is usually jitter.
   ///
   /// - Returns: true on the first call. The caller then counts the hold in its metric.
   package mutating func beginCounting() -> Bool {

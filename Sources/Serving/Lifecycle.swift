@@ -13,9 +13,9 @@ package final class Lifecycle: Sendable {
     /// The passthrough port is stopping, and waits for its relays. That can take long, so the HTTP
     /// ports keep serving meanwhile, with failing health checks.
     case finishingRelays(StopSchedule)
-    /// The three seconds before a quick restart, in which responses close their connections. Health
-    /// checks pass. If an operator starts a drain meanwhile (`drainStart`), they fail, and a final
-    /// drain replaces the quick restart.
+    /// The three seconds before a quick restart. Responses close their connections, and health
+    /// checks pass. `drainStart` is set if an operator starts a drain meanwhile. Health checks then
+    /// fail, and the process drains and stops without a quick restart.
     case preparingRestart(until: MonotonicTime, drainStart: MonotonicTime?)
     /// A quick restart: the client ports stop without a drain, and health checks pass meanwhile.
     /// `keepsHolds` is false if this process has no target. Its holds then end at once.
@@ -75,8 +75,8 @@ package final class Lifecycle: Sendable {
   /// The caller must wake the loops afterwards.
   package func enter(_ stage: Stage) { update { $0.stage = stage } }
 
-  /// Fails health checks while every loop of a client port is stuck. A load balancer that checks
-  /// another port would not notice otherwise.
+  /// Fails health checks while every loop of a client port is stuck. Otherwise the health port,
+  /// which has its own thread, would keep reporting success.
   package func setStalled(_ isStalled: Bool) { update { $0.isStalled = isStalled } }
 
   @discardableResult

@@ -2,8 +2,8 @@ package import Sys
 
 /// The times of a graceful stop. They all follow from its start and `--shutdown-timeout`.
 package struct StopSchedule: Equatable, Sendable {
-  /// How long a new passthrough client may have to wait in the kernel's backlog. Go clients allow
-  /// ten seconds for their TLS handshake.
+  /// The longest that a stop leaves a new passthrough client in the kernel's backlog. It is less
+  /// than the ten seconds that Go clients allow for their TLS handshake.
   package static let backlogWaitMax = Duration.seconds(7)
 
   /// A relay that has been quiet for this long is closed.
@@ -16,7 +16,7 @@ package struct StopSchedule: Equatable, Sendable {
   /// remain.
   package let lastSecond: MonotonicTime
   /// Just before `deadline`. From this time, a short silence closes a relay even if its node has
-  /// not responded. So only requests in flight are left to be force-closed.
+  /// not responded, so that the deadline force-closes only requests in flight.
   package let quietEnd: MonotonicTime
   /// When the remaining connections are force-closed.
   package let deadline: MonotonicTime

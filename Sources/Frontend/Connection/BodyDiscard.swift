@@ -29,8 +29,8 @@ enum BodyDiscard {
     }
   }
 
-  /// The smallest framing limit of a chunked body. It is a few times the limits for a size line and
-  /// a trailer.
+  /// The framing limit is this plus a sixteenth of `--max-body`. It leaves room for several size
+  /// lines and trailers of the maximum length.
   private static let framingBytesMin: UInt64 = 64 << 10
 
   var isFinished: Bool {

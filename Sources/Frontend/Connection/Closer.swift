@@ -30,7 +30,8 @@ struct Closer {
     return .close(reason)
   }
 
-  /// Sends FIN to a client that has asked to close the connection and has sent its whole request.
+  /// Sends FIN after the last response, and lingers only if the kernel has unsent bytes. The client
+  /// has asked for the close and has sent its whole request, so no input should follow.
   func afterLastResponse(_ reason: CloseReason) -> Step {
     transport.shutdownWriting()
     return transport.isKernelQueueEmpty
@@ -78,12 +79,12 @@ struct Closer {
   }
 }
 
-/// Limits the number of *orphans*: closed sockets on which the kernel still sends responses. No
-/// other limit counts their memory.
+/// Limits the number of *orphans*: closed sockets on which the kernel still sends responses. An
+/// orphan has given up its connection slot, so no other limit bounds its memory.
 struct OrphanLimit {
   private let countMax: Int
   private let timeout: Timeout
-  /// When the kernel gives up on each orphan. It is a ring buffer that starts at `oldest`.
+  /// When each orphan times out. The array is a ring buffer that starts at `oldest`.
   private var ends: [MonotonicTime] = []
   private var oldest = 0
 

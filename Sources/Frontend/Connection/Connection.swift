@@ -1,28 +1,28 @@
 import Serving
 import Sys
 
-/// One client connection, from `accept` to its `CloseReason`. It owns the phase and its deadline,
-/// and runs the stage that belongs to the phase. It is confined to its worker's thread.
+/// One client connection, from `accept` to its `CloseReason`. It is confined to its worker's
+/// thread. In each phase, a helper (a *stage*) does the work, and a timeout applies:
 ///
 /// ```
-/// phase               stage           waits for   default deadline        then
-/// readingProxyHeader  HandshakeStage  input       3 s from accept         close
-/// handshaking         HandshakeStage  input       10 s, less time queued  close
-/// handshakeQueued     HandshakeStage  CPU time    60 s                    close
-/// readingHead due     HTTPExchange    input       10 s                    close_notify
-///             begun   HTTPExchange    input       10 s                    408
-///             idle    HTTPExchange    input       75 s                    close_notify
-/// holding             HTTPExchange    a node      10 to 28 s              503 or 307
-/// writingResponse     Closer          the socket  10 s                    close
-/// discardingBody      HTTPExchange    input       5 s                     linger
-/// lingering           Closer          input       10 s                    close
+/// phase                stage           waits for          default timeout     at the timeout
+/// readingProxyHeader   HandshakeStage  the PROXY header   3 s from accept     close
+/// handshaking          HandshakeStage  a TLS message      10 s + time queued  close
+/// handshakeQueued      HandshakeStage  CPU time           60 s                close
+/// readingHead(.due)    HTTPExchange    the first request  10 s                close_notify
+/// readingHead(.begun)  HTTPExchange    the head's end     10 s                send 408
+/// readingHead(.idle)   HTTPExchange    the next request   75 s                close_notify
+/// holding              HTTPExchange    an active node     10 to 28 s          send 503 or 307
+/// writingResponse      Closer          a writable socket  10 s                close
+/// discardingBody       HTTPExchange    the body's end     5 s                 linger
+/// lingering            Closer          the client's FIN   10 s                close
 /// ```
 ///
-/// Any step can leave bytes to send. While some remain, the connection reads nothing, and the
-/// phase's deadline keeps running.
+/// In any phase, the connection reads nothing while it has unsent bytes. The timeout keeps running
+/// meanwhile.
 final class Connection {
-  /// A phase that times out is extended by this much, once. That happens if the worker has not
-  /// handled all input yet, or if the client is still reading a response.
+  /// A phase that times out gets this much more time, once, if the client is still active: the
+  /// worker has not yet handled its input, or the client is still reading a response.
   private static let extraTime: Duration = .seconds(1)
 
   let slot: Int
@@ -119,7 +119,7 @@ final class Connection {
     case .readingProxyHeader, .handshaking: transport.hasReceived
     case .readingHead(.due), .readingHead(.idle), .closed: false
     case .handshakeQueued, .readingHead(.begun), .holding, .writingResponse, .discardingBody: true
-    // The end of a refused request is unknown, so the client may still be sending it.
+    // The server does not know where a refused request ends, so the client may still be sending it.
     case .lingering(.badRequest, _), .lingering(.clientCertificate, _): true
     // An unfinished body is in flight too: many clients read the response only after they have sent
     // the whole body.
@@ -135,7 +135,8 @@ final class Connection {
     if event.isBroken { return run(handleSocketError()) }
     if event.isReadable { transport.becomeReadable() }
     if event.isHangup { peerFinished() }
-    // Both directions are closed. Other phases notice that by reading, but a hold does not read.
+    // Close a held connection whose socket is shut down in both directions. Other phases notice
+    // that when they read, but a hold does not read.
     if event.isShutDown, phase.isHolding { close(.abandonedHold) }
     if !isInRunQueue { advance() }
   }
@@ -152,7 +153,8 @@ final class Connection {
   func runHandshakeStep() -> Bool {
     let wasStarted = transport.hasSentServerHello
     let waited = opening.timeInQueue
-    // Time in the queue does not count against the client's timeout, or as a stall.
+    // Move both times forward, so that time in the queue counts neither towards the client's
+    // timeout nor as a stall.
     since = since + waited
     lastProgress = lastProgress + waited
     enter(.handshaking)
@@ -225,13 +227,12 @@ final class Connection {
     close(isInFlight ? .shutdownTimeout : reason)
   }
 
-  /// Closes the connection, because a new one needs its slot.
   func evict() {
     switch phase {
     case .handshaking, .handshakeQueued:
       close(transport.hasReceived || transport.hasUnreadBytes ? .overload : .evicted)
-    // Keep the reason for lingering, unless responses are still unsent. Then report an eviction, so
-    // that the metrics show their loss.
+    // A lingering connection already has a close reason. Replace it with `.evicted` only if
+    // responses are still unsent, so that the metrics show their loss.
     case .lingering(let reason, _): close(transport.hasSentEverything ? reason : .evicted)
     default: run(closer.immediately(.evicted))
     }

@@ -99,8 +99,8 @@ extension ConnectionPhase {
     }
   }
 
-  /// Whether a change to `next` keeps the start time from which the timeout is measured. If every
-  /// change restarted it, a client could extend a deadline by sending a little at a time.
+  /// Whether the running timeout continues in `next`, instead of starting again. If every change of
+  /// phase restarted it, a client could extend a deadline by sending a little at a time.
   func sharesClock(with next: ConnectionPhase) -> Bool {
     switch (self, next) {
     case (.readingHead(.idle), .readingHead(.begun)): false

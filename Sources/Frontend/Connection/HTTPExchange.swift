@@ -28,7 +28,6 @@ struct HTTPExchange {
   private(set) var holdTimeout = Timeout.zero
   /// The client has closed, or at least half-closed, its connection during a hold.
   private(set) var hasAbandonedHold = false
-  /// The state of the current or most recent hold.
   private var hold = Hold()
 
   init(
@@ -93,9 +92,9 @@ struct HTTPExchange {
     }
   }
 
-  /// The state of the next request head after a read has found no more bytes. Only such a read can
-  /// make a connection idle. If it became idle earlier, it could be evicted while a request waits
-  /// in the kernel.
+  /// The state of the next request head after a read has found no more bytes. A connection becomes
+  /// idle only here. Otherwise it could be evicted as idle while a request waits unread in the
+  /// kernel.
   private func progressAfterRead(
     _ before: ConnectionPhase.HeadProgress
   ) -> ConnectionPhase.HeadProgress {
@@ -197,16 +196,18 @@ struct HTTPExchange {
     let requestsMax = context.limits.capacity.requestsPerConnection
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
     // Close after an expired hold, so that the client's retry can reach another redirector, which
-    // may know the active node. Known limit: if a Classic ELB finds all redirectors unhealthy, the
-    // client cannot reconnect until a health check passes again.
+    // may know the active node. Known limit: a Classic ELB serves nobody while all redirectors are
+    // unhealthy, so the client then cannot reconnect.
     if hasHoldExpired { return hasMore(after: head) }
     guard context.drain.closesConnections, !hasMore(after: head) else { return true }
     return !context.drain.closesAfterResponse(
       peer.token, isCongested: context.isCongested, now: context.now)
   }
 
-  /// Whether this request has arrived in full, and more input follows it. That input is a pipelined
-  /// request, which is served before the connection closes.
+  /// Whether a pipelined request follows this one, and must be served before the connection closes.
+  ///
+  /// False while this request's body is unfinished. A request after that body is then not served,
+  /// but its client may send it again (RFC 9112 §9.3.2).
   ///
   /// False if the body is unfinished. A request after that body is then not served, but its client
   /// may send it again (RFC 9112 §9.3.2).
@@ -248,7 +249,8 @@ struct HTTPExchange {
     if input.isEmpty { return }
     switch input.withBytes({ body.discard($0) }) {
     case .needsMore(let used), .finished(let used): input.consume(used)
-    // The body stays in the buffer, so `discardBody` finds the error again after the response.
+    // Leave the bad body in the buffer. `discardBody` reads it again after the response, and
+    // handles the error then.
     case .tooLarge, .malformed: break
     }
   }
@@ -295,8 +297,8 @@ struct HTTPExchange {
       context.buffers.faults.report("a held request is incomplete")
       return .close(.internalError)
     }
-    // Find out whether input has arrived, because no event reports it during a hold. If the
-    // response ends the connection, closing with unread input would send a reset.
+    // Update `isReadable`, because no event reports input during a hold. Otherwise the response
+    // could close the connection with unread input, which would send a reset.
     _ = transport.checkReadable()
     return respond(to: head, heldSince: since, mayHold: mayHold, followsBatch: false)
   }

@@ -57,8 +57,8 @@ struct HandshakeStage {
       context.buffers.faults.report("a PROXY header is read where none is expected")
       return .wait
     }
-    // Refuse an untrusted peer only once it has sent something, because a TCP health check may come
-    // from any address.
+    // Refuse a peer that may not send a PROXY header, but only once it has sent something. A TCP
+    // health check sends nothing, and may come from any address.
     if !transport.hasReceived, service.listener.proxyProtocol.refuses(peer.address) {
       guard transport.hasUnreadBytes else { return hasPeerFinished ? .close(.noData) : .wait }
       context.counts.events.add(.refusedProxySource)
@@ -94,8 +94,8 @@ struct HandshakeStage {
 
   // MARK: TLS
 
-  /// Queues the handshake once it has input. Every step is queued, because verifying a client's
-  /// certificate can cost as much as responding to its ClientHello.
+  /// Queues the handshake once it has input. Later steps are queued like the ClientHello, because
+  /// verifying a client's certificate can cost as much CPU time.
   mutating func joinQueue() -> Step {
     guard transport.isReadable else { return .wait }
     if !isHandshakeCounted {
@@ -114,8 +114,8 @@ struct HandshakeStage {
   /// - Parameter refusePlainHTTP: responds to a client that does not speak TLS.
   mutating func handshake(refusePlainHTTP: () -> Step) -> Step {
     let isHello = !transport.hasSentServerHello
-    // Under overload, skip the handshake if the client has already disconnected. Ask the socket: if
-    // the client left while it was in the kernel's backlog, no event has reported that yet.
+    // Under overload, skip the handshake if the client has already disconnected. Ask the socket,
+    // because the poller has not yet reported a client that left while in the kernel's backlog.
     if isHello, context.isOverloaded, transport.hasPeerFinished { return abandon() }
     if !transport.hasSession, !beginSession() { return .close(.handshakeFailed) }
     let progress = transport.handshake()
@@ -171,8 +171,8 @@ struct HandshakeStage {
     }
   }
 
-  /// Whether overload may have delayed this handshake until the client gave up. False means that
-  /// the client left without having had to wait, as scanners do.
+  /// Whether overload may have delayed this handshake until the client gave up. If not, the client
+  /// left for reasons of its own, as scanners do.
   private var wasKeptWaiting: Bool {
     context.isOverloaded || timeInQueue > context.limits.timeouts.handshakeDelayTarget
   }

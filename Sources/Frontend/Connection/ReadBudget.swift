@@ -12,9 +12,7 @@ enum ReadResult {
 }
 
 enum SendResult {
-  /// The kernel has taken all bytes.
   case sent
-  /// The kernel takes no more bytes now.
   case blocked
   case broken
 }

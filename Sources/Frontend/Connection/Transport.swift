@@ -39,7 +39,7 @@ final class Transport {
   @inline(__always)
   var unsentBytes: Int { unsent.count }
 
-  /// Makes the next read try the socket. A read that finds nothing costs little.
+  /// Makes the next read try the socket. Call it when in doubt: a read that finds nothing is cheap.
   @inline(__always)
   func becomeReadable() { isReadable = true }
 
@@ -275,7 +275,6 @@ extension Transport {
     unsent.removeAll()
   }
 
-  /// Nil without TLS.
   var tlsVersion: TLSVersion? { session?.protocolVersion }
   var group: TLSGroup? { session?.group }
   var isResumed: Bool { session?.isResumed ?? false }

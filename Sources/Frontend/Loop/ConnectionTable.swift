@@ -76,9 +76,9 @@ final class ConnectionTable {
   /// Moves a connection to the list and position that its state calls for.
   ///
   /// - Parameter stalledBefore: a connection without progress since this time goes to the oldest
-  ///   end of its list, where eviction looks first. This catches a client that sends its
-  ///   ClientHello byte by byte. Each byte takes that connection through the handshake queue, and
-  ///   it would otherwise return as the newest.
+  ///   end of its list, where eviction looks first. Otherwise a client could avoid eviction by
+  ///   sending its ClientHello byte by byte: each byte moves the connection to the handshake queue,
+  ///   from which it would return as the newest of its list.
   func update(_ connection: Connection, stalledBefore: MonotonicTime) {
     let slot = connection.slot
     let time = connection.lastProgress

@@ -7,27 +7,27 @@ import Sys
 /// response closed its connection, every request would cost a TLS handshake. So closes are *paced*:
 /// spaced out so that the new handshakes take half of the worker's time.
 ///
-/// - In a drain, responses close their connections at that pace.
-/// - Before a quick restart, they do the same, so that a client with a pool does not send its next
+/// - In a drain, responses carry `Connection: close` at that pace.
+/// - Before a quick restart they do too, so that a client with a pool does not send its next
 ///   request into a closed connection. This delays the restart, and costs busy clients handshakes.
-/// - In a stop, which includes that of a quick restart, the *schedule* gives each open connection a
-///   time to close. Closing an idle connection can race with a new request.
+/// - In both cases a *stop* comes next, whose *schedule* gives each open connection a time to
+///   close. Closing an idle connection can race with a new request.
 ///
 /// Known limits of a quick restart:
 /// - The health port is closed between the two processes, so one health check can fail.
-/// - A client that stalls in its request delays the next process. New clients can then wait in the
-///   socket unit for ten seconds.
+/// - A client that stalls in its request delays this process's exit. New clients can then wait in
+///   the kernel's backlog for ten seconds.
 final class DrainController {
   /// How far closes may run ahead of `pace`, so that the first few connections close at once.
   private static let burst: Duration = .milliseconds(100)
-  /// Replaces `burst` in a quick restart, so that responses close more connections. The stop soon
-  /// closes the remaining connections while they are idle, which can lose a request.
+  /// Replaces `burst` in a quick restart, so that more connections end with a response. Any others
+  /// are soon closed while idle, which can lose a request.
   private static let restartBurst: Duration = .seconds(1)
   /// The CPU time that a new connection costs in addition to `handshakeCost`.
   private static let connectionCost: Duration = .microseconds(250)
-  /// A connection that was accepted during a stop stays open this long after accepting ends. A busy
-  /// client can then still get a response with `Connection: close`. New clients wait for the next
-  /// process meanwhile.
+  /// A connection that was accepted during a stop stays open this long after accepting ends, so
+  /// that a busy client can still get a response with `Connection: close`. The time is short,
+  /// because new clients wait for the next process meanwhile.
   private static let lastResponseTime: Duration = .milliseconds(250)
   /// How long a quick restart allows for a client's whole handshake: two round trips on a long
   /// path, and a retransmission. It is short, because new clients wait for the next process
@@ -41,8 +41,8 @@ final class DrainController {
   private let hasTLS: Bool
   /// The moving average of a full handshake's duration; nil until one is measured.
   private var handshakeCost: Duration?
-  /// Paces the closes like a leaky bucket. Each paced close advances this time by `pace`. No
-  /// further one is allowed while this time is more than `burst` (or `restartBurst`) ahead.
+  /// When the closes so far would have ended, had each taken `pace`. A response may not close its
+  /// connection while this time is more than `burst` (or `restartBurst`) in the future.
   private var pacedUntil = MonotonicTime.zero
   /// During a stop: when each connection that was open at its start is closed, by token.
   private var schedule: [UInt64: MonotonicTime] = [:]
@@ -92,8 +92,8 @@ final class DrainController {
   func beginStop(idle: [UInt64], all: [UInt64], now: MonotonicTime, deadline: MonotonicTime) {
     isStopping = true
     let remaining = max(.zero, deadline - now)
-    // The schedule may take half of the remaining time, and the last closes come up to `lead` after
-    // it. Limit `lead` to a quarter, so that those closes have time to finish.
+    // The schedule may take half of the remaining time, and connections accepted meanwhile close up
+    // to `lead` later. Limit `lead` to a quarter, so that they close well before the deadline.
     lead = min(lead, remaining / 4)
     holdsEnd = now + max(remaining / 2, remaining - .nanoseconds(timeouts.body.nanoseconds))
     let spread = min(.nanoseconds(timeouts.closeSpread.nanoseconds), remaining / 2)
@@ -101,9 +101,8 @@ final class DrainController {
     scheduleEnd = now + length
     for token in all { schedule[token] = scheduleEnd }
     for (index, token) in idle.enumerated() { schedule[token] = now + length / idle.count * index }
-    // Publish the end of this schedule, so that all workers keep newly accepted connections open
-    // until then. Skip that for a short schedule, so that those connections do not prolong a quick
-    // stop.
+    // Tell all workers to keep newly accepted connections open until this schedule ends. Skip that
+    // for a short schedule, so that those connections do not prolong a stop that is nearly over.
     if length > Self.burst { state.extendSchedules(to: scheduleEnd) }
   }
 
@@ -136,8 +135,8 @@ final class DrainController {
     if isForceClosing { return true }
     if isStopping {
       if isCloseDue(token, now: now) { return true }
-      // The scheduled close is not due yet. Close earlier only in a quick restart, where busy
-      // clients are still connected. Any other stop follows a drain, which moves them away.
+      // Close ahead of the schedule only in a quick restart, where busy clients are still
+      // connected. In any other stop, the preceding drain has moved them to other redirectors.
       guard isRestarting else { return false }
     }
     let burst = isRestarting ? Self.restartBurst : Self.burst

@@ -56,7 +56,6 @@ final class Worker: ConnectionSink {
 
   // MARK: The loop
 
-  /// Runs the loop until the worker has stopped and its last connection is closed.
   func run() throws(SystemError) {
     while !isFinished {
       try iterate(waiting: hasWork ? 0 : acceptor.sleepMilliseconds(deadlines, now: now))
@@ -117,9 +116,9 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Takes up to `resumedConnections` open connections from the run queue. Entries of closed
-  /// connections are dropped without counting. If they counted, they could pile up faster than they
-  /// are removed.
+  /// Takes up to `resumedConnections` open connections from the run queue. The tokens of closed
+  /// connections do not count towards that limit, because they could otherwise fill the queue
+  /// faster than it is emptied.
   private func dequeueRunnable() -> [UInt64] {
     var taken = [UInt64]()
     var passed = 0
@@ -137,9 +136,9 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Ends this connection's hold if too many held clients have shut down their sending side. Most
-  /// such clients have disconnected, although some still wait for a response. They may take a
-  /// quarter of this worker's share of the hold limit.
+  /// Ends this connection's hold if half-closed connections take more than a quarter of this
+  /// worker's share of the hold limit. Most half-closed clients have disconnected, so they must not
+  /// crowd out the others. A few still wait for a response, so some are held.
   private func limitHalfClosedHolds(_ token: UInt64) {
     let capacity = context.capacity
     guard connections.count(.heldHalfClosed) > capacity.share(of: capacity.holds.limit / 4) else {
@@ -279,7 +278,8 @@ final class Worker: ConnectionSink {
 
   private func beginStop(deadline: MonotonicTime, keepsHolds: Bool) {
     if context.drain.isStopping { return }
-    // Keep only tokens: a reference to a closed connection would keep its socket open.
+    // Collect tokens rather than connections, because a reference would keep the socket of a closed
+    // connection open.
     let all = connections.all.map(\.token)
     context.drain.beginStop(
       idle: connections.tokens(.idle), all: all, now: context.now, deadline: deadline)

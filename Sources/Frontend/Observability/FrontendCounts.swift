@@ -37,7 +37,6 @@ final class FrontendCounts: Sendable {
   let badRequests = Counters<RequestError>()
   /// Responses with 307. They have their own counter because they are by far the most frequent.
   let redirects = Counters<MethodLabel>()
-  /// Responses with a status in `statuses`, by status.
   let responses: [Int: Counters<MethodLabel>]
   /// Responses with a status that `statuses` does not list.
   let otherResponses = Counters<MethodLabel>()
@@ -81,7 +80,6 @@ enum MethodLabel: String, CaseIterable {
       }
   }
 
-  /// - Parameter bytes: the bytes from which `head` was parsed.
   init(_ head: RequestHead, _ bytes: Span<UInt8>) {
     self.init(head.method)
     guard case .other = self else { return }

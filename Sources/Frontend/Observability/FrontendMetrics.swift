@@ -24,8 +24,8 @@ extension [FrontendCounts] {
   }
 
   func openConnections(of listener: Listener.Name) -> [MetricSample] {
-    // The workers update the gauges while they are read here. Cap each state's count at the rest of
-    // the total, so that the states still add up to the total.
+    // The workers update the gauges during this read, so the states might not add up to the total.
+    // To prevent that, cap each state's count at what is left of the total.
     var rest = map(\.gauges).sum(.connections)
     let states: [(String, FrontendCounts.Gauge?)] = [
       ("handshake", .handshakes), ("idle", .idleConnections), ("held", .heldRequests),
@@ -122,7 +122,8 @@ extension [FrontendCounts] {
     let all = [("307", map(\.redirects))] + statuses + [("other", map(\.otherResponses))]
     return all.flatMap { code, counts in
       counts.samples { [("code", code), ("method", $0.token)] }.filter { sample in
-        // Prometheus misses the first increase of a series that does not start at zero.
+        // Export these series even at zero, because Prometheus would otherwise miss their first
+        // increase.
         let isGET = sample.labels.last?.value == MethodLabel.get.token
         let startsAtZero = code == "503" || (isGET && ["307", "508"].contains(code))
         return sample.value > 0 || startsAtZero

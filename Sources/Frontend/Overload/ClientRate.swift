@@ -25,8 +25,8 @@ final class ClientRate: Sendable {
   private static let burst: Duration = .seconds(2)
   /// However many connections a client has opened, it is light again after this long without one.
   private static let debtMax: Duration = .seconds(4)
-  /// How long a client counts as a health checker: twice the longest interval between two checks of
-  /// an AWS load balancer.
+  /// How long a client counts as a health checker after a check. This is twice the longest check
+  /// interval that an AWS load balancer allows.
   private static let healthCheckMemory: Duration = .seconds(600)
 
   private struct Bucket {

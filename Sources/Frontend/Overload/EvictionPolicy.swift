@@ -3,8 +3,8 @@ import Sys
 /// Decides which connection is closed for a new one at the connection limit.
 struct EvictionPolicy {
   /// How long the handshake queue must have been congested before handshakes are evicted from it.
-  /// Shorter congestion may be a burst that can be served in full. A handshake that has waited
-  /// longer is lost anyway, because Go clients give up after ten seconds.
+  /// Shorter congestion may be a burst that can be served in full. Waiting longer would not help,
+  /// because Go clients give up on a handshake after ten seconds.
   static let congestionMax: Duration = .seconds(10)
 
   enum Decision {
