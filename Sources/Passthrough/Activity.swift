@@ -16,7 +16,7 @@ struct Activity {
   /// first request.
   static let setupTime = Duration.seconds(1)
   /// An HTTP/2 client acknowledges some frames, and the node never responds to that. So if a TLS
-  /// client sends this soon after the node did, the relay does not expect a response.
+  /// client sends this soon after the node did, the relay still counts as quiet.
   static let acknowledgementTime = Duration.milliseconds(250)
 
   let isTLS: Bool

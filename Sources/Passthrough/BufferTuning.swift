@@ -8,9 +8,9 @@ import Sys
 ///   budget. The kernel may then grow (autotune) its buffers.
 /// - The sizes become fixed if the reservation fails, or after a second with little traffic.
 ///
-/// A receive buffer never shrinks when it becomes fixed, because the kernel would drop segments
-/// that the advertised window allows. So its size stays charged to the budget. Before Linux 5.14, a
-/// fixed buffer cannot autotune again.
+/// Fixing a receive buffer does not shrink it, because the kernel would drop data that the peer is
+/// already allowed to send. So whatever the buffer has grown by stays charged to the budget. Before
+/// Linux 5.14, a fixed buffer cannot autotune again.
 struct BufferTuning {
   enum Mode { case initial, fixed, autotuned }
 

@@ -4,8 +4,8 @@ import Sys
 /// Marks a relay whose node is no longer active, and sets the deadline for closing that relay.
 ///
 /// A relay that awaits a response is not closed just because its node looks dead. A stopping Vault
-/// fails its probes, but still finishes its requests. Without a response, the relay stays open
-/// until one of these happens:
+/// closes its listener and blocks its health check, but still finishes its requests. Unless the
+/// client or a stop ends it, the relay waits until one of these happens:
 /// - The node's process dies, which closes its sockets.
 /// - TCP keepalive fails. On an unreachable node, this detects a power loss within 3 s. It does not
 ///   detect a frozen process, and does not run while sent bytes are unacknowledged.
@@ -19,7 +19,7 @@ struct Failover: Equatable {
   /// client's response for the last one, and close before the response to `seal`.
   static let responseTime = Duration.seconds(5)
 
-  /// When the relay closes in any case; nil until another node is the target.
+  /// When the relay closes in any case; nil until clients go to another node or address.
   private(set) var end: MonotonicTime?
 
   /// Returns nil while the relay's node may still be active. A node that is merely unlisted, or

@@ -1,5 +1,5 @@
-/// Collects reports of broken invariants (*faults*), so that a bug closes one connection instead of
-/// ending the process. By design, no peer can cause a fault.
+/// Collects reports of broken invariants (*faults*), so that a fault closes one connection instead
+/// of ending the process. By design, no peer can cause a fault.
 ///
 /// Each worker has one of these, confined to its thread. Code that finds a fault reports it, and
 /// continues in the safest way. The worker looks for a report each time it has handled a

@@ -7,7 +7,8 @@ package import Sys
 /// neither the workers nor the end of the process.
 ///
 /// Lines wait for that thread in a bounded queue. A line is dropped and counted if the queue is
-/// full or the write fails. When writes succeed again, a warning says how many lines are missing.
+/// full or the write fails. When writes succeed again, a warning in place of the missing lines says
+/// how many there were.
 package final class LogWriter: Sendable {
   package static let linesMax = 4096
   /// What each line begins with.
