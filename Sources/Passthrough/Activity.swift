@@ -11,9 +11,9 @@ import Sys
 /// - a slow first request over TLS, if the node sends a session ticket meanwhile;
 /// - a slow request over TLS, sent within `acknowledgementTime` of the previous response.
 struct Activity {
-  /// For this long after connecting, a node's TLS bytes do not count as a response. They may be its
-  /// handshake, a session ticket or HTTP/2 SETTINGS. The last two can arrive after the client's
-  /// first request.
+  /// Over TLS, the node's bytes do not count as a response for this long after connecting. The node
+  /// sends its handshake then, and its session ticket or HTTP/2 SETTINGS may even follow the
+  /// client's first request.
   static let setupTime = Duration.seconds(1)
   /// An HTTP/2 client acknowledges some frames, and the node never responds to that. So if a TLS
   /// client sends this soon after the node did, the relay still counts as quiet.
@@ -43,8 +43,8 @@ struct Activity {
     return !isTLS || lastTraffic - connectedAt >= Self.setupTime
   }
 
-  /// The time of the last traffic; nil while the client evidently waits for a response. A short
-  /// silence does not prove that a response is complete, so callers normally wait for seconds.
+  /// When the relay became quiet; nil while the client evidently waits for a response. Callers
+  /// normally wait for seconds of quiet, because a short silence may be a gap within a response.
   var quietSince: MonotonicTime? {
     guard let lastNodeTraffic else { return nil }
     if lastSender == .node { return lastTraffic }

@@ -2,21 +2,21 @@ import Sys
 
 /// Decides how large the kernel's buffers may get for one direction of a relay (a *flow*).
 ///
-/// Full speed on a long path takes megabytes, and the `BufferBudget` has room for only a few such
-/// flows. So:
-/// - A flow that is fast, or whose send buffer is full, reserves the largest buffer sizes in the
-///   budget. The kernel may then grow (autotune) its buffers.
-/// - The sizes become fixed if the reservation fails, or after a second with little traffic.
+/// With high latency, full speed needs megabytes of buffers, and the `BufferBudget` cannot give
+/// that much to every flow. So only busy flows get large buffers:
+/// - When a flow is fast, or its send buffer is full, it reserves memory in the budget. The kernel
+///   may then grow (autotune) its buffers.
+/// - If the budget is used up, or the flow has been slow for a second, its buffers get fixed sizes.
 ///
-/// Fixing a receive buffer does not shrink it, because the kernel would drop data that the peer is
-/// already allowed to send. So whatever the buffer has grown by stays charged to the budget. Before
-/// Linux 5.14, a fixed buffer cannot autotune again.
+/// A receive buffer keeps its size when it becomes fixed. If it shrank, the kernel would drop data
+/// that the peer is already allowed to send. So whatever the buffer has grown by stays charged to
+/// the budget. Before Linux 5.14, a fixed buffer cannot autotune again.
 struct BufferTuning {
   enum Mode { case initial, fixed, autotuned }
 
   static let period = Duration.seconds(1)
-  /// A flow counts as fast once it moves this many bytes in one `period`. A slower flow does not
-  /// make the kernel grow its buffers beyond the budget.
+  /// A flow counts as fast once it moves this many bytes in one `period`. A slower flow needs no
+  /// reservation, because the kernel does not grow its buffers beyond the budget.
   static let bulkBytes = 64 << 10
 
   private(set) var mode = Mode.initial

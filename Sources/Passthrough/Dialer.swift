@@ -6,16 +6,16 @@ import Sys
 import Telemetry
 
 /// Connects to the active node for one client, and holds the client while no connection is
-/// possible. If the node is suspect, it connects only once the hold has expired, or if no more
-/// clients can be held.
+/// possible. It also holds the client while the node is suspect. If the client cannot be held any
+/// longer, it tries the suspect node anyway.
 ///
 /// It tries the node's addresses (the `Route`), usually beginning with the one that worked last.
 /// Discovery lists them in this order:
 /// 1. the addresses at which the node is probed, or else those that its host name resolves to;
 /// 2. the IP address registered in Consul.
 ///
-/// Discovery leaves out this redirector's own listeners, and any address that `--allow-target`
-/// permits neither directly nor by its host name.
+/// Discovery leaves out this redirector's own listeners. With `--allow-target`, an address is
+/// listed only if the flag permits that address or its host name.
 struct Dialer {
   enum Progress {
     case connecting, held

@@ -15,8 +15,8 @@ struct Failover: Equatable {
   /// How long the old node may still respond once another node is the target. Closing at once could
   /// cut off the response to a `seal` request, and the client's retry would seal the new node too.
   ///
-  /// Known limit: a proxy may share one connection between clients. The relay can then take another
-  /// client's response for the last one, and close before the response to `seal`.
+  /// Known limit: a proxy may send several clients' requests over one connection. The relay may
+  /// then close after another client's response, while `seal` is still running.
   static let responseTime = Duration.seconds(5)
 
   /// When the relay closes in any case; nil until clients go to another node or address.

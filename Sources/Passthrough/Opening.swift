@@ -8,9 +8,9 @@ struct Opening {
 
   let isTLS: Bool
   let proxySignature: ProxySignature
-  /// A hash of the first bytes of a TLS connection. These include random bytes, so many connections
-  /// with the same hash reveal a loop back to this port. Nil for plain HTTP, where unrelated
-  /// clients begin with the same bytes.
+  /// A hash of a TLS connection's first bytes. Each client puts random bytes there, so many
+  /// connections with one hash suggest a single client looping back to this port. Nil for plain
+  /// HTTP, where unrelated clients begin with the same bytes.
   let fingerprint: Int?
 
   init(_ bytes: Span<UInt8>) {

@@ -11,15 +11,15 @@ import Sys
 /// That suggests that the node's address loops back to this port. A relay is *retired* when a
 /// failover or a stop ends it.
 ///
-/// | phase | ends with | at its deadline |
+/// | phase | waits for | when its deadline passes, the relay |
 /// |---|---|---|
-/// | `proxyHeader` | the load balancer's header | closed |
-/// | `firstByte` | the client sends something that is no PROXY header | closed |
-/// | `duplicate` | – | tries again; closed as a loop after `--handshake-timeout` |
-/// | `connecting` | the node accepts, or fails | tries the next address, or is held |
-/// | `held` | another route is published, or the client hangs up | connects again; closed after `--hold` |
-/// | `relaying` | both sides have closed, or one resets | closed, or `flushing` if it is retired |
-/// | `flushing` | the client has what the node had sent | closed |
+/// | `proxyHeader` | the load balancer's header | closes |
+/// | `firstByte` | the start of the client's own data | closes |
+/// | `duplicate` | its deadline | tries again; closes as a loop after `--handshake-timeout` |
+/// | `connecting` | the node to accept or fail | tries the next address, or is held |
+/// | `held` | a new route, or the client's hangup | connects again; closes after `--hold` |
+/// | `relaying` | both sides to close, or one to reset | closes, or flushes if it is retired |
+/// | `flushing` | the node's last bytes to reach the client | closes |
 final class Relay {
   enum Side {
     case client, node
@@ -275,8 +275,8 @@ final class Relay {
   /// Waits for more than `count` bytes, because these are too few to rule out a PROXY header.
   ///
   /// The bytes were only peeked at, so they would wake the loop again and again. Raising the
-  /// low-water mark prevents that. If the loop wakes without a new byte anyway, the relay closes.
-  /// The stream has then ended, or has TCP urgent data, which a peek cannot read past.
+  /// low-water mark prevents that. A wakeup without a new byte then means that the stream has
+  /// ended, or has TCP urgent data, which a peek cannot read past. So the relay closes.
   private func waitForMoreBytes(than count: Int) {
     guard count > undecidedBytes else { return close(.proxyHeader) }
     undecidedBytes = count
@@ -395,8 +395,7 @@ final class Relay {
   }
 
   private func retireIfDue() {
-    // Forward pending bytes first. If any have just arrived, the relay may no longer be due to
-    // close.
+    // Forward pending bytes first, because new traffic may postpone `retirementTime`.
     pump(from: .node)
     pump(from: .client)
     guard phase == .relaying, let retirementTime, retirementTime <= context.now else { return }

@@ -18,9 +18,9 @@ enum RelayEnd: String, CaseIterable, Sendable {
   /// The node's address seems to lead back to this port.
   case loop
   case idleTimeout = "idle_timeout"
-  /// `--hold` has expired without an active node. With `connectFailed`, there was an active node,
-  /// but it accepted no connection.
+  /// `--hold` has expired without an active node.
   case noActiveNode = "no_active_node"
+  /// `--hold` has expired, and the active node has accepted no connection.
   case connectFailed = "connect_failed"
   /// The client hung up while it waited for a node.
   case abandonedHold = "abandoned_hold"

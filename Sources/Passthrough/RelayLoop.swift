@@ -97,9 +97,9 @@ package final class RelayLoop: ConnectionSink {
   private func beginStop(_ schedule: StopSchedule) {
     guard context.stop == nil else { return }
     context.stop = schedule
-    // If systemd owns the sockets, new clients can wait in the backlog for the next process, so
-    // accepting ends early. A socket of our own closes when accepting ends, and new clients are
-    // refused. So then keep accepting until the stop's last second.
+    // If systemd owns the sockets, stop accepting early: new clients can wait in the backlog for
+    // the next process. Otherwise accept until the stop's last second, because after that new
+    // clients are refused.
     let keepsBacklog = group.sockets.allSatisfy(\.isSocketActivated)
     acceptor.stop(at: keepsBacklog ? schedule.acceptEnd : schedule.lastSecond)
     for slot in relays.indices { with(slot) { $0.beginStop() } }

@@ -13,9 +13,9 @@ final class RelayState: Sendable {
   /// endless chain of connections that all begin with the same bytes. So this limits how many
   /// connections with the same first bytes (`Opening.fingerprint`) may await a response.
   ///
-  /// Plain HTTP has no fingerprint, so only the connection limit ends its chain. But if relays send
-  /// a PROXY header, this port normally refuses the first connection that comes back with it. The
-  /// exception is a connection from an address in `--proxy-protocol-from`.
+  /// Plain HTTP has no fingerprint, so its chain runs up to the connection limit. If relays send a
+  /// PROXY header, though, the chain ends at once: this port refuses that header, unless it comes
+  /// from an address in `--proxy-protocol-from`.
   let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
   let lastGood = Mutex<(address: SocketAddress, route: Route?)?>(nil)

@@ -7,12 +7,12 @@ import Sys
 /// serving redirects meanwhile. If a client keeps sending requests over one connection, the stop
 /// lasts almost until that deadline.
 ///
-/// | when, with the default timeout of 20 s | what happens |
-/// |---|---|
-/// | throughout | a relay that has been quiet for half of the timeout is closed |
-/// | 7 s before the deadline | with the socket unit, new clients wait there for the next process |
-/// | 1 s before the deadline | nothing is accepted; a relay closes once its node has responded |
-/// | at the deadline | relays that await a response are reset, and the exit code is 1 |
+/// With the default timeout of 20 s:
+/// - Throughout the stop, a relay is closed once it has been quiet for 10 s.
+/// - After 13 s, the port stops accepting if systemd owns its socket. New clients then wait in the
+///   socket's backlog for the next process.
+/// - After 19 s, the port stops accepting in any case. A relay closes once its node has responded.
+/// - After 20 s, relays that still await a response are reset, and the exit code is 1.
 struct Retirement {
   /// Nil while the relay's node may still be active.
   var failover: Failover?
@@ -26,8 +26,8 @@ struct Retirement {
 
   var isPending: Bool { failover != nil || stop != nil }
 
-  /// Adds two round trips to the silence that ends a response. A large response stalls for a round
-  /// trip after each congestion window, and must not look complete then.
+  /// Lengthens `pause` by two round trips. A large response stalls for a round trip after each
+  /// congestion window, and a shorter `pause` could mistake that stall for the response's end.
   mutating func setRoundTripTime(_ roundTripTime: Duration) {
     pause = Self.shortestPause + roundTripTime * 2
   }

@@ -57,8 +57,8 @@ final class Streams {
     if outgoing == .reading { interest.insert(.read) }
     if incoming == .blocked { interest.insert(.write) }
     if withholdsRequests { interest.remove(side == .client ? .read : .write) }
-    // Normally keep the socket in the poller, since epoll reports a reset even with no interest.
-    // But remove a socket that may be shut down both ways, or epoll would report it endlessly.
+    // A socket with no interest normally stays in the poller, so that epoll still reports a reset.
+    // But remove it if it may be shut down both ways, because epoll would report that endlessly.
     return interest.isEmpty && incoming == .finished ? nil : interest
   }
 
@@ -72,9 +72,8 @@ final class Streams {
   func pump(from side: Relay.Side, isBroken: Bool) -> End? {
     let (failure, hasEnded) = transfer(from: side, isBroken: isBroken)
     if isBroken || failure == .source {
-      // A reset from the client is an orderly end while its FIN is being delayed (`delayedFIN`).
-      // The client has already closed its socket, so its kernel answers the node's TLS close_notify
-      // with a reset.
+      // If the client has already sent its FIN (`delayedFIN`), its reset counts as an orderly end.
+      // The reset is just its closed socket's answer to the node's TLS close_notify.
       guard side == .client, delayedFIN != nil else { return .reset(by: side) }
       node.socket.resetOnClose()
       return .orderly
@@ -92,12 +91,12 @@ final class Streams {
     return nil
   }
 
-  /// Handles the client's FIN, and tries to let the node close first. The side that sends the first
-  /// FIN keeps its port in TIME_WAIT for a minute. So a client that connects for each request could
-  /// use up this host's ports. The first rule that applies decides:
+  /// Handles the client's FIN, and tries not to send the node a FIN before the node sends one. The
+  /// first sender keeps its port in TIME_WAIT for a minute, so a client that connects for each
+  /// request could otherwise use up this host's ports. The first rule that applies decides:
   ///
-  /// 1. If the node has sent last and nothing is in transit, reset the node's connection. Any rest
-  ///    of the response is lost.
+  /// 1. If the node has sent last and nothing is in transit, reset the node's connection, which
+  ///    leaves no TIME_WAIT. Any rest of the response is lost.
   /// 2. If the node has sent anything over TLS, delay the FIN.
   /// 3. Otherwise, pass the FIN on at once.
   private func handleClientFIN() -> End? {

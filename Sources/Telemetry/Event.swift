@@ -10,7 +10,8 @@ package enum Event: String, CaseIterable, Sendable {
   case configWarning = "config_warning"
   case drainStarted = "drain_started"
   case drainEnded = "drain_ended"
-  /// A shutdown, or a step of a quick restart, has begun. If a restart drains, `reason` says why.
+  /// A shutdown, or a step of a quick restart, has begun. If a restart has to drain instead of
+  /// being quick, `reason` says why.
   case stopping
   case stopped
   /// A shutdown has closed passthrough connections that were quiet. `connections` counts them.
@@ -28,8 +29,8 @@ package enum Event: String, CaseIterable, Sendable {
   case loggingEnabled = "logging_enabled"
   case loggingDisabled = "logging_disabled"
   case logLinesDropped = "log_lines_dropped"
-  /// Nodes change too often to log each change. After a burst of 200 lines of one kind, such as
-  /// warnings, discovery logs one line of that kind per second.
+  /// Nodes change too often to log each change. Discovery logs up to 200 lines at once, and then
+  /// one per second. Each kind of line, such as warnings, has its own limit.
   case logRateLimited = "log_rate_limited"
 
   // Clients

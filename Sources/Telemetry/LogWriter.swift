@@ -186,7 +186,7 @@ package final class LogWriter: Sendable {
     }
   }
 
-  /// Waits for one event; false after `milliseconds`.
+  /// False if the event has not occurred within `milliseconds`.
   private static func wait(for fd: Int32, _ event: Int32, milliseconds: Int32) -> Bool {
     var waiting = pollfd(fd: fd, events: Int16(event), revents: 0)
     while true {

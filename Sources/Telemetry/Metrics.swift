@@ -111,7 +111,7 @@ package final class Counters<Label: Sendable>: Sendable {
     counts[Self.index(label)].store(UInt64(value), ordering: .relaxed)
   }
 
-  /// A counter's value. Any thread may read it.
+  /// Any thread may read a counter.
   package subscript(label: Label) -> UInt64 {
     counts[Self.index(label)].load(ordering: .relaxed)
   }

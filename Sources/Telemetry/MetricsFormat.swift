@@ -54,9 +54,9 @@ package enum MetricsFormat: Sendable {
     guard self == .openMetrics else {
       return "# HELP \(name) \(escaped(family.help))\n# TYPE \(name) \(family.kind.rawValue)\n"
     }
-    // In OpenMetrics, a counter's family is named without `_total`. If another family has that
-    // name, declare the counter as `unknown` under its full name. Its samples then have the same
-    // names in both formats.
+    // OpenMetrics drops `_total` from a counter's family name, which can collide with another
+    // family. Renaming the counter would make the two formats differ. So keep its full name, and
+    // declare its type as `unknown`.
     if family.kind == .counter, collides {
       return "# TYPE \(name) unknown\n# HELP \(name) \(escaped(family.help, quote: true))\n"
     }

@@ -21,7 +21,6 @@ package final class BufferPool {
   private var kept: [UnsafeMutablePointer<UInt8>]
   package private(set) var blocksLent = 0
 
-  /// - Parameter faults: collects reports of misused buffers.
   package init(faults: Faults) {
     self.faults = faults
     unsafe kept = unsafe []

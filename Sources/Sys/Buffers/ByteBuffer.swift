@@ -13,7 +13,8 @@ import Glibc
 /// moved or freed while a closure uses them.
 ///
 /// Functions that take a closure are `@inlinable`, so that other modules can specialize them.
-/// Inlinable code cannot see private properties, so it calls the `begin…` and `end…` functions.
+/// Inlinable code cannot see private properties, so the `begin…` and `end…` functions access those
+/// properties for it.
 @safe @usableFromInline
 package final class ByteBuffer {
   private let pool: BufferPool
@@ -22,8 +23,8 @@ package final class ByteBuffer {
   // The memory: a block lent by the pool, or this buffer's own allocation; nil while the buffer is
   // empty. `release` returns or frees it.
   private var base: UnsafeMutablePointer<UInt8>?
-  // 32 bits save memory, because each idle connection has two of these buffers. No buffer comes
-  // near 2 GiB.
+  // The sizes are `Int32` to save memory, because even an idle connection has two of these objects.
+  // No buffer comes near 2 GiB.
   private var capacity: Int32 = 0
   private var start: Int32 = 0
   /// Where the next byte goes. The memory from here on is unwritten, so `release` need not clear

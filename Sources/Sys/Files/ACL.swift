@@ -1,8 +1,8 @@
 import CLinux
 import Glibc
 
-/// A file's access ACL (acl(5)), as the kernel stores it. The group's bits in such a file's mode
-/// are the ACL's mask, and not the permissions of the file's group.
+/// A file's access ACL (acl(5)), as the kernel stores it. If a file has an ACL, the group bits of
+/// its mode are only an upper limit (the *mask*). The group's real permissions are in the ACL.
 package struct ACL: Equatable, Sendable {
   /// The kernel's `XATTR_SIZE_MAX`.
   private static let bytesMax = 64 << 10

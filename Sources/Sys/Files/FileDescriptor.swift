@@ -32,8 +32,6 @@ extension FileDescriptor {
   static var countMaxNow: Int { Int(clamping: limit.rlim_cur) }
 
   /// Raises the soft limit to the hard limit.
-  ///
-  /// - Throws: the error of setrlimit(2).
   package static func raiseLimit() throws(SystemError) {
     var limit = Self.limit
     guard limit.rlim_cur < limit.rlim_max else { return }

@@ -18,8 +18,8 @@ import Synchronization
 package struct LinkGuard: Sendable {
   package typealias Failure = FileContents.Failure
 
-  /// A user and group ID that gives no access of its own, because it owns no file. `nobody` may own
-  /// files, but Debian and systemd leave this ID unused.
+  /// A user and group ID that owns no file, and so gives no access of its own. Debian and systemd
+  /// leave this ID unused. `nobody` would not do, because it may own files.
   private static let nobodyElse: UInt32 = 65533
   private static let installed = Mutex<LinkGuard?>(nil)
 

@@ -44,8 +44,9 @@ package struct PathWriters {
 
   /// Why root must not copy the file; nil if it may.
   ///
-  /// A user could point a link at any key on the host, and root would copy that key. So if a user
-  /// other than root can have made a link, that user must be the only one, and must own the file.
+  /// A user could point a link at any key on the host, and root would copy that key. So a link that
+  /// is not under root's sole control is accepted only if one user controls it, and that user
+  /// already owns the file.
   func rejection(ofFileOwnedBy owner: UInt32) -> Rejection? {
     if let publicDirectory { return .everyoneMayWrite(directory: publicDirectory) }
     guard let link = untrustedLink else { return nil }

@@ -68,8 +68,8 @@ private func remedy(
 
   let grant = groupGrant(for: path, status, permission, identity)
   if grant.commands.isEmpty { return otherCauses }
-  // A user namespace may hide the file's group. If that group has the permission, it may already be
-  // the service's group, so mention the other causes too.
+  // If a user namespace hides the file's group, that group may already be the service's, and have
+  // the permission. The grant would then not help, so mention the other causes too.
   let mayBeGranted = missing & S_IRWXG == 0 && !Accounts.groups.isMapped(status.st_gid)
   return mayBeGranted ? "\(grant.text); if that does not help, \(otherCauses)" : grant.text
 }
@@ -104,10 +104,10 @@ private func groupGrant(
   return Grant(commands: ["chgrp \(group) \(file)"] + chmod, note: groupNote(identity))
 }
 
-/// Advice for a file below a directory that this process cannot enter. The usual remedy is to copy
-/// the file to /etc/vault-redirector. Granting access instead would expose the directory's other
-/// files, and ProtectHome= could still hide it. So that is advised only for /etc/vault-redirector
-/// itself.
+/// Advice for a file below a directory that this process cannot enter. If that directory is
+/// /etc/vault-redirector, the remedy is to grant access. Otherwise it is to copy the file to
+/// /etc/vault-redirector, because granting access would expose the closed directory's other files,
+/// and ProtectHome= could still hide that directory.
 private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity) -> String {
   let target = linkTarget(of: path)
   let closed = closedDirectory(above: target ?? path)
@@ -122,8 +122,8 @@ private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity
   }
   let isInServiceDirectory = parentDirectory(of: path) == serviceDirectory
   if let target, isInServiceDirectory {
-    // `path` is the link, and also the copy's destination. Name the link's target as the source,
-    // because install(1) removes the destination first.
+    // The copy will replace the link at `path`. Copy from the link's target, because install(1)
+    // removes the link before it copies.
     let command = install(target, as: path)
     return "\(cause); replace the link by a copy, which is not renewed: \(command)"
   }

@@ -19,8 +19,8 @@ package enum ReplaceableFile {
 
   /// Reads the file that would be replaced; nil if there is none.
   ///
-  /// - Parameter isOurs: tells whether this program wrote the file, even if it is damaged now. If
-  ///   not, this throws.
+  /// - Parameter isOurs: recognizes a file that this program wrote, even a damaged one. For any
+  ///   other file, `read` throws.
   package static func read(
     _ path: String, bytesMax: Int, followsLink: Bool, isOurs: (FileContents) -> Bool
   ) throws(Refusal) -> FileContents? {

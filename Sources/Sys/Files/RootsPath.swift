@@ -4,8 +4,8 @@ import Glibc
 /// each directory on the path.
 ///
 /// A directory is *closed* if root owns it and only root and group 0 may enter it, like /root.
-/// Other users cannot reach anything below it, so owners and modes there are ignored. For example,
-/// a file unpacked in /root often keeps its owner from the archive.
+/// Owners and modes below it are ignored, because other users cannot reach anything there. So a
+/// file unpacked in /root is safe, even if it has kept its owner from the archive.
 struct RootsPath {
   private var writers = FileWriters()
   /// How deep the walk is in a closed directory, such as /root: 1 in that directory, 2 in its

@@ -1,6 +1,6 @@
-/// A symbolic link that root does not follow, because another user can have made it. `LinkGuard`
-/// lets root read through such a link only with the rights of the service's group. The `String` in
-/// a `Cause` is that group's name.
+/// A symbolic link that `LinkGuard` has rejected. Another user can have made the link, so root may
+/// only read through it, and only with the rights of the service's group. The `String` in a `Cause`
+/// is that group's name.
 package struct UntrustedLink: Equatable, Sendable, CustomStringConvertible {
   enum Cause: Equatable, Sendable {
     /// Root would write in the directory that the link leads to.

@@ -76,8 +76,9 @@ package func writeToStandardError(_ text: String) {
     var waiting = pollfd(fd: STDERR_FILENO, events: Int16(POLLOUT), revents: 0)
     // poll(2) reads and fills one entry.
     guard unsafe poll(&waiting, 1, 1000) > 0 else { return }
-    // A writable pipe accepts 4,096 bytes (PIPE_BUF, pipe(7)). The bytes stay in place during
-    // the call. An error ends the loop, because there is nowhere else to report it.
+    // Write at most 4,096 bytes, which a writable pipe accepts without blocking (PIPE_BUF,
+    // pipe(7)). The bytes stay in place during the call. An error ends the loop, because there is
+    // nowhere else to report it.
     let count = unsafe rest.prefix(4096).withUnsafeBytes { bytes in
       unsafe write(STDERR_FILENO, bytes.baseAddress, bytes.count)
     }

@@ -66,8 +66,8 @@ struct ProcessIdentity: CustomStringConvertible {
     }
     if let packaged { return packaged }
     if hasHiddenGroups { return "GROUP" }
-    // Prefer a group that has a name. With DynamicUser=, the user's own group is not in /etc/group,
-    // and its ID can change.
+    // Prefer a group that is in /etc/group. With DynamicUser=, the user's own group is not, and its
+    // ID can change, which would undo the advised fix.
     return groupIDs.compactMap(groups.name).first ?? "\(getegid())"
   }
 

@@ -64,8 +64,9 @@ private func socketOption(_ name: Int32, of fd: Int32) -> Int32 {
 }
 
 extension SocketBuffers? {
-  /// Sets the socket's buffer sizes. If `self` is nil, the kernel autotunes them. The unsent bytes
-  /// are then limited, so that the send buffer holds little more than the bytes in flight.
+  /// Sets the socket's buffer sizes, or lets the kernel autotune them if `self` is nil. With
+  /// autotuning, this limits the unsent bytes, so that the send buffer holds little more than the
+  /// bytes in flight.
   func apply(to fd: Int32, isNew: Bool) throws(SystemError) {
     if self == nil { try setOption(fd, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, 128 << 10) }
     guard self != nil || !isNew else { return }
@@ -114,8 +115,8 @@ extension StreamSocket {
   package func autotuneReceiveBuffer() {
     try? Buffer.receive.set(nil, of: fileDescriptor)
     // Grow the buffer now, because a small receive window can end the sender's TCP slow start
-    // early. Setting SO_RCVBUF would turn autotuning off. So raise SO_RCVLOWAT briefly, which also
-    // makes the kernel grow the buffer (tcp_set_rcvlowat).
+    // early. Raising SO_RCVLOWAT briefly makes the kernel grow it (tcp_set_rcvlowat). SO_RCVBUF
+    // would grow it too, but would turn autotuning off.
     try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, Self.bulkBytes)
     try? setOption(fileDescriptor, SOL_SOCKET, SO_RCVLOWAT, 1)
   }

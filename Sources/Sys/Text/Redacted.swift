@@ -28,8 +28,8 @@ package func quoted(_ value: some StringProtocol) -> String {
   return "'\(sanitized(redacted(text)))'"
 }
 
-/// Where a password could begin in an address without `@`, such as `user:password`: after the
-/// colon. Nil if there is no such colon, or if only a port follows it.
+/// The index after the colon in an address without `@`, where a password could begin, as in
+/// `user:password`. Nil if there is no colon, or if only a port follows it.
 private func passwordStart(in text: String) -> String.Index? {
   let start = text.firstRange(of: "://")?.upperBound ?? text.startIndex
   let authority = text[start...].prefix { !"/?# ,".contains($0) }

@@ -75,8 +75,8 @@ package final class NamedThread: Sendable {
 }
 
 /// Detects a hung thread. The watched thread calls `beat` in each loop iteration, and another
-/// thread calls `check` once a second. It counts checks instead of seconds. If the whole process is
-/// suspended, the checks stop too, so there is no false alarm.
+/// thread calls `check` once a second. Counting checks instead of seconds avoids a false alarm when
+/// the whole process is suspended, because the checks then stop too.
 package final class Heartbeat: Sendable {
   private let missed = Atomic(0)
   private let missedMax: Int
