@@ -14,8 +14,8 @@ package enum DrainReason: Equatable, Sendable, CustomStringConvertible {
   // Found by `try-restart`, as the service.
   case credentials
   case nextWouldNotServe(String)
-  /// The next settings have no drain delay, so a quick restart would save no time. `try-restart`
-  /// then skips discovery.
+  /// The next settings have no drain delay, so `try-restart` skips discovery. A daemon without a
+  /// drain delay gains no time from a quick restart.
   case noDrainDelay
 
   /// `check-restart` or `try-restart` could not write its marker file.

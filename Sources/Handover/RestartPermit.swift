@@ -3,8 +3,8 @@
 ///
 /// - `1 DIGEST`, with the digest of the next daemon's settings. The daemon still drains if its own
 ///   settings have another digest.
-/// - `1 verified`, if the setup command has tested the next settings. The restart is then quick
-///   even if the settings differ.
+/// - `1 verified`, if the setup command has tested the next settings. The restart can then be
+///   quick even if the settings differ.
 ///
 /// In an upgrade, the new release writes the permit for the old daemon, so the text and the digest
 /// are a stored format.

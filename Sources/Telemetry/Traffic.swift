@@ -24,8 +24,8 @@ package struct Traffic: Equatable, Sendable {
     package let connections: Int
     package let held: Int
     package let limit: Int
-    /// The connections accepted since startup. `unserved` counts those that never reached a node:
-    /// no active node was reachable, `--hold-max` was reached, or they looped back here.
+    /// The connections accepted since startup. `unserved` counts those that were closed because no
+    /// active node was reachable, `--hold-max` was reached, or they looped back here.
     package let accepted: UInt64
     package let unserved: UInt64
 

@@ -39,7 +39,8 @@ struct FailoverOptions: ParsableArguments {
   }
 
   /// `--stale-limit`, raised to at least 2 s unless it is 0. A shorter limit could expire between
-  /// two responses to blocking queries, although Consul works.
+  /// two responses to blocking queries, although Consul works. Each query waits for up to half of
+  /// the limit.
   var effectiveStaleLimit: Duration {
     staleLimit.value == .zero ? .zero : max(staleLimit.value, .seconds(2))
   }

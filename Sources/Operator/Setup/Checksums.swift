@@ -20,8 +20,8 @@ struct Checksums: Equatable {
     /// - For an installed copy: something else, such as Vault Agent, has renewed it.
     /// - For a source file: usually that it has changed since it was copied.
     ///
-    /// If the setup command leaves a renewed copy alone, it still records the source file's
-    /// checksum, so that a later change to the source file can be detected.
+    /// If the setup command leaves a renewed copy alone, it still records the checksum of what it
+    /// would have copied, so that a later change to the source file can be detected.
     case setup = "setup.sha256"
     /// Checksums of source files whose content a sync must not treat as a change. A source file's
     /// checksum can be recorded here when:

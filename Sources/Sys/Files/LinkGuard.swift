@@ -13,8 +13,9 @@ import Synchronization
 ///
 /// Known limits:
 /// - Against hard links, this relies on `fs.protected_hardlinks=1`, the default of Debian and RHEL.
-/// - The user can read any file in the shared directory, whatever its mode, by giving it a name
-///   that root backs up.
+/// - If the user is in the service's group, the user can read any file in the shared directory,
+///   whatever its mode. The user gives the file the installed key's name. When root next replaces
+///   the key, it makes a backup, which that group can normally read.
 package struct LinkGuard: Sendable {
   package typealias Failure = FileContents.Failure
 
