@@ -19,7 +19,8 @@ struct TLSStatus: Sendable {
   /// or at once on SIGHUP.
   ///
   /// A CA is listed only if it is configured, and is used to verify TLS connections. So the nodes'
-  /// CA is missing if probes are off, verification is skipped, or all URLs are `http://`.
+  /// CA is missing if probes are off, verification is skipped, or every `--vault-addr` or
+  /// `--vault-seed` is `http://`.
   var outbound: [Expiring] = []
   /// Warnings about the loaded TLS files, except those about expiry.
   var warnings: [TLSWarning] = []

@@ -104,7 +104,8 @@ struct MemberList: Equatable, Sendable {
   /// all members.
   static let membersMax = 1000
 
-  /// Each member has a different URL. If there are too many members, only the first are probed.
+  /// Each member has a different redirect URL. If there are too many members, only the first are
+  /// probed.
   var members: [Member]
   var completeness = Completeness.complete
   /// Consul's own view, for display. It includes nodes without a usable target.

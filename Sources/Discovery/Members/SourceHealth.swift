@@ -34,16 +34,16 @@ struct SourceHealth {
   var isFailing: Bool { state == .silent || state == .expired }
 
   /// When the last confirmation reaches `--stale-limit`; nil without a confirmation or a limit.
-  /// This applies even while the source seems to work, because a hanging query fails only much
-  /// later.
+  /// This applies even while the source seems to work, because a hanging query fails only at its
+  /// timeout.
   var staleAt: MonotonicTime? { lastKnown.flatMap(staleTime(after:)) }
 
   func staleTime(after confirmation: Moment) -> MonotonicTime? {
     staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
-  /// When to call `expire`; nil if there is nothing to expire. A target can expire. Without a
-  /// target, what a failing (`.silent`) source last said can expire.
+  /// When to call `expire`; nil if `staleAt` is nil, or there is nothing to expire. A target can
+  /// expire. Without a target, what a failing (`.silent`) source last said can expire.
   func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
   /// Consul has responded with `list`.

@@ -27,7 +27,7 @@ struct ProbeHistory: Equatable {
   let mayBeBeyondPartition: Bool
 
   /// Whether the node has been probed since `time`. A seed that may be a load balancer needs
-  /// several probes: `ProbedNode.samples` of them, or as many as end within `samplingTime`.
+  /// several probes: `ProbedNode.samples` of them, or fewer if they take `samplingTime` or longer.
   func isProbed(since time: MonotonicTime) -> Bool {
     guard let last = endTimes.last else { return isUnresolvable }
     guard mayBeBalancer else { return last >= time }
