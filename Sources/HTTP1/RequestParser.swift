@@ -88,7 +88,8 @@ package enum ParseResult: Equatable, Sendable {
   case failed(RequestError)
 }
 
-/// All limits of this module. A request that exceeds one is refused with the status in brackets.
+/// All limits of this module. A head that exceeds one is refused with the status in brackets. If a
+/// body exceeds one, the server just closes the connection, because it has already responded.
 package struct MessageLimits: Equatable, Sendable {
   /// The request line with its CRLF, and any empty line before it (414).
   package var requestLineBytesMax = 16_384
@@ -96,9 +97,9 @@ package struct MessageLimits: Equatable, Sendable {
   package var headBytesMax = 32_768
   /// Field lines in a head (431).
   package var fieldsMax = 100
-  /// The line before a chunk: its size, its extensions and its CRLF (400).
+  /// The line before a chunk: its size, its extensions and its CRLF.
   package var chunkSizeLineBytesMax = 256
-  /// The section after the last chunk, with its empty line (400).
+  /// The section after the last chunk, with its empty line.
   package var trailerBytesMax = 8_192
 
   package init() {}

@@ -4,7 +4,7 @@ import Sys
 /// Marks a relay whose node is no longer active, and sets the deadline for closing that relay.
 ///
 /// A relay that awaits a response is not closed just because its node looks dead. A stopping Vault
-/// closes its listener and blocks its health check, but still finishes its requests. Unless the
+/// closes its listener or blocks its health check, but still finishes its requests. Unless the
 /// client or a stop ends it, the relay waits until one of these happens:
 /// - The node's process dies, which closes its sockets.
 /// - TCP keepalive fails. On an unreachable node, this detects a power loss within 3 s. It does not

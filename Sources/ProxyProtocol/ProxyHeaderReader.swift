@@ -37,7 +37,7 @@ package struct ProxyHeaderReader {
     case .complete(_, let consumed):
       setLowWater(1, of: socket)
       guard case .bytes(consumed) = socket.discard(consumed) else { return (.endOfStream, nil) }
-    // The health port now goes on to read a request. Reset the low-water mark, or the poller might
+    // The health port may go on to read a request. Reset the low-water mark, or the poller might
     // not report that request's last bytes.
     case .failed: setLowWater(1, of: socket)
     }

@@ -208,9 +208,6 @@ struct HTTPExchange {
   ///
   /// False while this request's body is unfinished. A request after that body is then not served,
   /// but its client may send it again (RFC 9112 §9.3.2).
-  ///
-  /// False if the body is unfinished. A request after that body is then not served, but its client
-  /// may send it again (RFC 9112 §9.3.2).
   private func hasMore(after head: RequestHead) -> Bool {
     var body = BodyDiscard(head.framing, limits: context.limits)
     let rest = input.count - head.headBytes

@@ -10,8 +10,8 @@ import Sys
 /// - In a drain, responses carry `Connection: close` at that pace.
 /// - Before a quick restart they do too, so that a client with a pool does not send its next
 ///   request into a closed connection. This delays the restart, and costs busy clients handshakes.
-/// - In both cases a *stop* comes next, whose *schedule* gives each open connection a time to
-///   close. Closing an idle connection can race with a new request.
+/// - In a *stop*, which is part of every shutdown and quick restart, the *schedule* gives each open
+///   connection a time to close. Closing an idle connection can race with a new request.
 ///
 /// Known limits of a quick restart:
 /// - The health port is closed between the two processes, so one health check can fail.
@@ -41,8 +41,8 @@ final class DrainController {
   private let hasTLS: Bool
   /// The moving average of a full handshake's duration; nil until one is measured.
   private var handshakeCost: Duration?
-  /// When the closes so far would have ended, had each taken `pace`. A response may not close its
-  /// connection while this time is more than `burst` (or `restartBurst`) in the future.
+  /// When the paced closes so far would have ended, had each taken `pace`. No further paced close
+  /// is allowed while this time is more than `burst` (or `restartBurst`) in the future.
   private var pacedUntil = MonotonicTime.zero
   /// During a stop: when each connection that was open at its start is closed, by token.
   private var schedule: [UInt64: MonotonicTime] = [:]

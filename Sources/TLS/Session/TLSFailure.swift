@@ -105,7 +105,7 @@ extension TLSFailure {
       return
     }
     guard error.library == ERR_LIB_SSL else {
-      // An error from another part of OpenSSL means either a lack of memory, or bad data from the
+      // An error from another part of OpenSSL can mean a lack of memory, or bad data from the
       // client, such as a broken certificate or a point that is not on its curve.
       self.init(error.isFatal ? .internalError : .protocolViolation, detail: error.code)
       return
