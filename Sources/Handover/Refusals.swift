@@ -1,8 +1,8 @@
 import Sys
 
 /// The refusals file, which lists the changed source files that a sync has rejected. Commands that
-/// run as root write it. The daemon cannot read source files, so it reports these lines instead.
-/// The unit fails a reload while the file has any content.
+/// run as root write it. The daemon cannot check source files itself, so it reads the rejections
+/// here and reports them. `systemctl reload` fails while the file has any content.
 ///
 /// This is a stored format. The first line is `# vault-redirector refusals, version 1`. Each
 /// further line describes a rejected source file, or a problem of the host that blocks the whole

@@ -83,7 +83,7 @@ struct CertificateSlot: Equatable {
   }
 
   /// The path at which to write the file that the service reads at `path`. Links to directories are
-  /// resolved here, because root's write would refuse a link that another user could have made.
+  /// resolved here, because root refuses to write through a link that another user could have made.
   ///
   /// - Throws: If the file is outside /etc/vault-redirector.
   private static func destination(of path: String, on host: any Host) throws(CommandError) -> String

@@ -9,13 +9,11 @@ import TLS
 /// `CertificateSlot` picks the paths, `ReplacementCheck` checks the pair, `PairInstallation` plans
 /// the writes, and `ReadTrial` tests that the service can read the result.
 ///
-/// A *wrapper* is a program that `ExecStart=` runs in order to start the daemon.
-///
 /// Known limits: in these cases the command can succeed without a warning, although the service
 /// keeps its old certificate or cannot start again.
 ///
 /// - The unit is not named `vault-redirector.service`, as with a template's instance.
-/// - A wrapper script is itself named `vault-redirector`.
+/// - `ExecStart=` starts the daemon through a wrapper script that is also named `vault-redirector`.
 /// - `RootDirectory=` or a bind mount gives the service another `/etc/vault-redirector`.
 /// - An `ExecStartPre=` copies in another pair, which overwrites the new pair.
 /// - The service runs as root without `CAP_DAC_OVERRIDE`, and another user runs this command and so
@@ -152,9 +150,9 @@ struct InstallCertificate {
         "\(link) was a symbolic link, and is now a file: later changes of its target no longer reach "
           + "the service")
     }
-    // Print the serial number, so that the operator notices a wrong certificate. For example, a
-    // rejected rotation leaves the `~` backups unchanged. An operator who installs them to undo
-    // that rotation goes back one certificate too far.
+    // Print the serial number, so that the operator notices a wrong certificate. For example, an
+    // operator may install the `~` backups to undo a rotation. If that rotation was rejected, it
+    // made no backups, so the `~` files are one certificate too old.
     if let leaf = CertificateFacts.ofLeaf(in: chain) {
       host.say("serial=\(leaf.serial), valid until \(WallClock.text(leaf.notAfter))")
     }

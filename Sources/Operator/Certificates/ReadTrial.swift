@@ -9,9 +9,10 @@ import Sys
 /// The temporary unit has the service's user, groups and capabilities, and most of its sandbox.
 /// Known limits:
 ///
-/// - That unit lacks `ExecStartPre=`, the credentials, the AppArmor profile, the mounts of settings
-///   such as `StateDirectory=`, and any wrapper that changes the user. So the trial can fail
-///   wrongly, as when `ExecStartPre=` runs `chown` on the pair. The operator then needs `--force`.
+/// - The temporary unit lacks `ExecStartPre=`, the credentials, the AppArmor profile, the mounts of
+///   settings such as `StateDirectory=`, and any wrapper in `ExecStart=` that changes the user. So
+///   the trial can fail wrongly, as when `ExecStartPre=` runs `chown` on the pair. The operator
+///   then needs `--force`.
 /// - If no temporary unit can run, each file whose permissions change gets a warning instead.
 /// - Without D-Bus, a non-root user cannot query the unit, and so gets no warning.
 struct ReadTrial {

@@ -61,9 +61,9 @@ struct ReplacedFile {
 
   /// Sets `newPermissions`. If they differ from the old permissions, `obstacle` gets `reason`.
   ///
-  /// If `permissions` are root's with mode 600, the file gets the defaults instead. Otherwise
-  /// another user could rename the file to forge a journal, since a rollback trusts any journal
-  /// with that owner and mode.
+  /// If `permissions` are root's with mode 600, the file gets the defaults instead. A rollback
+  /// trusts any journal with that owner and mode. So a user who supplied the file's bytes could
+  /// forge a journal by renaming the file.
   private mutating func setPermissions(to permissions: Permissions?, because reason: String) {
     newPermissions = permissions?.isRootsPrivate == true ? nil : permissions
     let isKept = newPermissions != nil && newPermissions == old?.permissions

@@ -87,8 +87,8 @@ struct ClusterCheck: DiagnosticCheck {
   /// A note that a running daemon may still have a target, although the diagnosis found none.
   ///
   /// With probes, a daemon keeps an active target that goes into Consul maintenance. The diagnosis
-  /// starts without a target, so it skips that node, and cannot tell whether the node is active.
-  /// Without probes, a daemon drops such a target too, so the note is empty.
+  /// has no earlier target to keep, so it skips that node, even if the node is active. Without
+  /// probes, a daemon drops such a target too, so the note is empty.
   private var maintenanceNote: String {
     guard table.status.isVerified, !table.nodesInMaintenance.isEmpty else { return "" }
     let names = table.nodesInMaintenance.joined(separator: " or ")

@@ -139,8 +139,8 @@ struct LocationCheck: DiagnosticCheck {
       let message = "the node's certificate has only a common name, which Vault's CLI rejects"
       let remedy = "issue one with \(target.host) as a subject alternative name"
       return [connected, .fail(certificate, message, remedy: remedy)]
-    // This only warns, because the nodes may share one certificate on purpose, as in HashiCorp's
-    // modules for AWS. Clients then use the passthrough port.
+    // A certificate without the node's name only warns here. The nodes may share one certificate on
+    // purpose, as in HashiCorp's modules for AWS, with clients using the passthrough port.
     case .wrongName where relays && security.serverName != nil:
       let message =
         "the node's certificate is valid for \(security.serverName ?? ""), and not for "

@@ -35,9 +35,8 @@ struct Disk {
     return ExistingFile(bytes: file.copiedBytes, permissions: permissions)
   }
 
-  /// See `Host.readCheckingOwner`. Root's backups can contain bytes that another user wrote, so the
-  /// owner alone proves nothing. The mode tells such backups apart, because they do not get mode
-  /// 600.
+  /// See `Host.readCheckingOwner`. The mode is checked as well as the owner, because a backup that
+  /// root owns can contain bytes that another user wrote. Such a backup does not get mode 600.
   static func readCheckingOwner(_ path: String) throws(CommandError) -> (
     bytes: [UInt8], isTrusted: Bool
   )? {

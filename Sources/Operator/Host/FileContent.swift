@@ -36,9 +36,9 @@ struct Permissions: Equatable {
   let mode: UInt32
   var acl: ACL?
 
-  /// Whether the file is root's, with mode 600. A file with another user's bytes must not get these
-  /// permissions. That user could rename the file to forge a journal, because `Recovery` trusts any
-  /// journal with these permissions.
+  /// Whether the file is root's, with mode 600. `Recovery` trusts any journal with these
+  /// permissions. So a file with another user's bytes must not get them, or that user could forge a
+  /// journal by renaming the file.
   var isRootsPrivate: Bool { owner == 0 && mode == 0o600 }
 
   /// These permissions without the ACL, and without any access for other users.

@@ -49,7 +49,7 @@ struct Subprocess {
     var attributes = posix_spawnattr_t()
     unsafe posix_spawnattr_init(&attributes)
     defer { unsafe posix_spawnattr_destroy(&attributes) }
-    // New attributes have an empty signal mask, so this flag unblocks every signal in the program.
+    // This flag gives the program the attributes' signal mask, which is empty and blocks nothing.
     if !keepsSignalMask {
       unsafe posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
     }

@@ -22,9 +22,8 @@ enum RestartTrial {
     guard check.errors.isEmpty else {
       throw CommandError(exitCode: .configuration, message: check.errors.joined(separator: "; "))
     }
-    // Ignore a lack of permission to bind the client port, because systemd may bind that port for
-    // the daemon. This process cannot check for such a socket, since only `ExecStart=` gets the
-    // sockets.
+    // Ignore a lack of permission to bind the client port, because a socket unit may bind that port
+    // for the daemon. This process cannot tell, since systemd passes sockets only to `ExecStart=`.
     let refused = HostCheck(configuration).refusedEndpoints.first { $0.name != .public }
     if let refused { throw refused.error }
     return configuration

@@ -33,8 +33,8 @@ enum Balancer: String, CaseIterable {
   var failsOpen: Bool { self == .nlb }
 
   /// Whether the load balancer, with PROXY protocol on, also sends the header in its health checks.
-  /// If so, the setup command's default is to check the client port and open no health port,
-  /// because the health port of releases before 4.1.0 accepts no header.
+  /// If so, the setup command opens no health port by default, and the checks go to the client
+  /// port. A health port would fail them after a downgrade: before 4.1.0, it accepts no header.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// A message if the load balancer cannot send the PROXY version that `mode` requires, or else
@@ -70,10 +70,9 @@ enum Balancer: String, CaseIterable {
       + "with TLS 1.3 alone. \(steps)"
   }
 
-  /// A warning if the PROXY header that we send to Vault would have the load balancer's address
-  /// instead of the passthrough client's, or else nil. An NLB needs no warning, because it can
-  /// preserve client addresses without PROXY protocol. If we send no header, Vault sees this host's
-  /// address with any load balancer.
+  /// A warning if our PROXY header would give Vault the load balancer's address instead of the
+  /// passthrough client's. Nil otherwise, and for an NLB, which can preserve client addresses
+  /// without PROXY protocol. Also nil if we send no header: Vault then sees this host's address.
   func addressProblem(in configuration: DaemonConfiguration) -> String? {
     guard self != .nlb, configuration.passthrough?.outbound != nil,
       configuration.proxyProtocol.mode == .off

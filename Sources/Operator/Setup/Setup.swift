@@ -110,8 +110,8 @@ final class Setup {
         reloadCommands: plan.reloadCommands, stopSeconds: plan.facts.stopSeconds)
     }
     // Save the service's ports, so that `warnOfClosedPorts` can compare them after a rollback. Skip
-    // this without an active socket unit. The daemon then binds its ports itself, and may not have
-    // done so yet when they are compared, which would cause a false warning.
+    // this without an active socket unit. A daemon that the rollback restarts must then bind its
+    // own ports, and a port that it has not bound yet would be reported as closed.
     let hasSocket = plan.facts.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
     if hasSocket { portsBefore = servicePorts() }
     try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace) {

@@ -90,9 +90,9 @@ struct SetupRequest {
   func refuseBalancerConflicts() throws(CommandError) {
     if arguments.isForced { return }
     var problem = balancer.proxyProblem(with: configuration.proxyProtocol.mode)
-    // A new host, or one whose stored settings already fail `checkProblem`, may have a health check
-    // that works anyway, such as TCP. So refuse only if this run introduces the problem on a
-    // configured host.
+    // `checkProblem` assumes the recommended health check. A new host may have another that works,
+    // such as TCP, and so may a host whose stored settings already have the problem. So refuse only
+    // if this run introduces the problem on a configured host.
     if let stored, stored.balancer?.checkProblem(with: stored.forDaemon()) == nil {
       problem = problem ?? balancer.checkProblem(with: configuration.settings)
     }

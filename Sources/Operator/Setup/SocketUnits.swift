@@ -38,9 +38,9 @@ enum SocketUnits {
     let freeBind = "FreeBind=yes"
 
     // Known limit: if someone deletes this drop-in, port.conf, systemd closes its descriptor of the
-    // port at a `daemon-reload`. Putting the file back by hand and reloading satisfies the
-    // diagnosis, but the service's next start would get no socket. The socket and the service must
-    // both be restarted, as `--update` does when it restores the file.
+    // port at a `daemon-reload`. Restoring the file and reloading does not reopen that descriptor.
+    // The diagnosis then passes, but the service's next start would get no socket. The socket and
+    // the service must both be restarted, as `--update` does when it restores the file.
     var port = ["# Written by vault-redirector-setup, from --port and --bind.", "[Socket]"]
     port += ["ListenStream="] + listenLines(.public)
     port += ["FileDescriptorName=\(configuration.tls == nil ? "http" : "https")", freeBind]

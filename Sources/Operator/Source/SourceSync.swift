@@ -11,9 +11,9 @@ import Handover
 /// - The *service's directory* is /etc/vault-redirector.
 ///
 /// systemd runs a sync as root at each start, reload and stop of the service, and from a timer. The
-/// service may be waiting for the sync. So to avoid a deadlock, a sync never queues a systemd job
-/// or waits for another command's lock. It sends no signal either, since the daemon watches its
-/// files.
+/// service may be waiting for the sync. So to avoid a deadlock, a sync never starts or stops a
+/// unit. Nor does it wait for the lock, whose holder may be waiting for the service. It sends no
+/// signal, since the daemon watches its files.
 ///
 /// The unit `vault-redirector-follow`, the commands `follow-source` and `follow-tick`, and some
 /// messages say "follow", the older word for sync.
@@ -72,10 +72,12 @@ struct SourceSync {
     if occasion == .job { log(plan) }
   }
 
-  /// Takes the lock, and rolls back any interrupted transaction. Returns nil in two cases:
+  /// Takes the lock, and rolls back any interrupted transaction. Returns nil if:
   ///
   /// - Another command has the lock.
-  /// - The rollback fails, or would need a systemd job. The refusals file then reports the journal.
+  /// - The rollback fails, or would need `systemctl` to restore units, which a sync must leave
+  ///   alone. The refusals file then gets a line saying that the interrupted transaction blocks the
+  ///   sync.
   private func beginTransaction(for plan: Plan) throws(CommandError) -> Transaction? {
     do {
       let transaction = try Transaction(leavingUnitsAloneOn: host)
@@ -111,14 +113,14 @@ struct SourceSync {
       case .accepted(let contents, let remainder) where installs:
         plan.accepted.append((source, contents.copy))
         records.recordCopy(of: contents.copy, to: source.copyPaths)
-        // Record the source's content as seen, unless part of it is still rejected (`remainder`).
-        // Recording such content would hide the rejection once someone edits the copy, because the
-        // source would then count as unchanged.
+        // Record the source's content as seen, unless part of it is still rejected (`remainder`). A
+        // source with recorded content is not judged again once someone edits the copy, so the
+        // rejection would disappear.
         if remainder == nil { records.markLatest(contents.source, for: source.copyPaths) }
       case .equalsCopy(let contents):
         // Someone may have written the same new CAs or token to both the source file and the copy.
-        // Record that content as copied. Otherwise the old content would stay on record, and a sync
-        // would ignore a return to it.
+        // Record that content as copied. Otherwise the old content would stay on record, and a
+        // source file that went back to the old content would count as unchanged.
         if !FileKind.pairs.contains(source.kind) {
           records.recordCopy(of: contents.copy, to: source.copyPaths)
         }

@@ -76,9 +76,10 @@ struct UnitCopy {
   /// The temporary unit's `NFTSet=` entries, which let it through the same firewall rules as the
   /// service.
   ///
-  /// When a unit ends, systemd removes its `user:` and `group:` entries from the nftables sets. The
-  /// service has the same user and group, so the firewall would then block it. These entries are
-  /// therefore left out while the service has a process. They are in the sets already.
+  /// When the temporary unit ends, systemd removes its `user:` and `group:` entries from the
+  /// nftables sets. The service has the same user and group, so the firewall would then block the
+  /// service. These entries are therefore left out while the service has a process, whose own
+  /// entries let the temporary unit through.
   ///
   /// Known limits, each until the service's next restart:
   ///
@@ -163,8 +164,8 @@ struct UnitCopy {
     var lines = ["User=\(service["User"])", "Group=\(service["Group"])"]
     // Keep systemd from removing the service's runtime directory when the copy ends.
     lines.append("RuntimeDirectoryPreserve=yes")
-    // With a dynamic user, the line above would make systemd move the directory to /run/private. So
-    // if the service itself does not preserve the directory, the copy clears `RuntimeDirectory=`,
+    // With a dynamic user, the line above would make systemd move the directory to /run/private,
+    // unless the service preserves it too. To avoid that move, the copy clears `RuntimeDirectory=`,
     // and gets write access through `ReadWritePaths=` instead.
     if service["RuntimeDirectoryPreserve"] == "no" {
       lines.append("RuntimeDirectory=")

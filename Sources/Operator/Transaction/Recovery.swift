@@ -3,8 +3,8 @@ import Configuration
 /// Rolls back a transaction that a kill or a power loss interrupted, or whose rollback failed. Each
 /// `Transaction` runs this first, once it holds the host's lock.
 struct Recovery {
-  /// The unit that runs a recovery at boot. The sockets and the service are ordered after this
-  /// unit. So the recovery can queue their jobs, but waiting for those jobs would deadlock.
+  /// The unit that runs a recovery at boot. The sockets and the service start only after this unit
+  /// has finished. So the recovery can queue their start, but would deadlock if it waited for them.
   static let unit = "vault-redirector-recover.service"
 
   let host: any Host
@@ -15,9 +15,9 @@ struct Recovery {
   /// - Returns: Whether a transaction was rolled back.
   func run() throws(CommandError) -> Bool {
     let hasRolledBack = try clearJournal()
-    // A sync may have reported the left-over journal in the refusals file, so remove that report
-    // now. Otherwise the report would seem to be about the caller's new journal, which gets the
-    // same path.
+    // The refusals file may have a line saying that the old journal blocks the sync. Remove that
+    // line now. The caller's new journal will get the same path, so the line would seem to be about
+    // the new journal.
     host.endRefusalOfJournal()
     return hasRolledBack
   }
@@ -28,8 +28,8 @@ struct Recovery {
       return true
     }
     if host.exists(Journal.Phase.staged.path(in: host.layout)) {
-      // The `staged` phase needs no rollback, so an unreadable journal can simply be removed. If a
-      // crash cut the journal short, there are no temporary files to clean up, because they are
+      // The `staged` phase needs no rollback, so an unreadable journal can simply be removed. A
+      // journal that a crash cut short has no temporary files to clean up, because those files are
       // written after the journal.
       let journal = (try? journal(.staged)) ?? Journal(files: [], service: nil)
       try Rollback(of: journal, on: host).cleanUp()
