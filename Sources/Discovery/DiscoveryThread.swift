@@ -75,8 +75,8 @@ package final class DiscoveryThread: @unchecked Sendable {
   }
 
   /// Notices when the thread hangs, for example while it reads a token from a file system that does
-  /// not respond. Health, metrics and `--stale-limit` then work as if Consul and the nodes did not
-  /// respond. Call it once a second, always on the same thread.
+  /// not respond. The health check, the metrics and `--stale-limit` then work as if Consul and the
+  /// nodes did not respond. Call it once a second, always on the same thread.
   ///
   /// - Returns: whether the thread runs.
   @discardableResult
@@ -135,8 +135,9 @@ package final class DiscoveryThread: @unchecked Sendable {
       machine.record(clients: countClients(), now: time.now())
       machine.isTargetPaused = cell.isPaused
       driver.send(machine)
-      // The heartbeat tells `check` that a hang is over, so discovery's own target is used again.
-      // That target may have expired during the hang, so let `driver.send` withdraw it first.
+      // Beat only after `driver.send`, which withdraws a target that has expired during a hang. A
+      // heartbeat makes `check` end its override in the cell, and clients then get the published
+      // target again.
       heartbeat.beat()
       var deadline = min(nextHostsUpdate, time.now().monotonic + Self.waitMax)
       if isReloading.load(ordering: .acquiring) { deadline = min(deadline, nextReload) }

@@ -2,10 +2,10 @@ import Redirect
 import Sys
 
 extension MemberList {
-  /// Builds the list from one response of Consul. So that all redirectors agree, the members are
-  /// sorted by `Liveness`, then active ones first, then newest registration first, then by name.
-  /// Two healthy instances with the tag `active` are normal after a failover
-  /// (hashicorp/vault#18061).
+  /// Builds the list from one response of Consul. After a failover, it is normal for two healthy
+  /// instances to have the tag `active` (hashicorp/vault#18061). So that all redirectors agree, the
+  /// members are sorted by `Liveness`, then active ones first, then newest registration first, then
+  /// by name.
   ///
   /// Known limit: a Consul that was restored from a snapshot lists the original cluster's nodes for
   /// 50 s. We do not filter them out with `/v1/agent/members`, because an agent sees only its own

@@ -139,7 +139,6 @@ package struct ConsulAccess: Hashable, Sendable {
     return isFieldValue(token) ? nil : "the token has bytes that HTTP fields cannot have"
   }
 
-  /// The agents' addresses, for logs and health.
   package var description: String {
     endpoints.map(\.description).joined(separator: ",")
   }
@@ -218,7 +217,7 @@ package struct ConsulEndpoint: Hashable, Sendable {
     }
   }
 
-  /// `host:port` or `unix:///path`, for logs and health.
+  /// `host:port` or `unix:///path`, for messages.
   package var description: String {
     unixSocket.map { "unix://\($0)" } ?? "\(bracketed(host)):\(port)"
   }

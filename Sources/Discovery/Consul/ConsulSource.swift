@@ -114,7 +114,8 @@ package struct ConsulSettings: Sendable {
   /// `--verify-target`; nil if Consul's catalog is trusted without a probe.
   package var verification: ProbeSettings?
   /// The upper limit for the back-off after a failure. It also limits the timeout of a query to
-  /// Consul's leader, because that query takes seconds to fail while Consul has no leader.
+  /// Consul's leader. While Consul has no leader, that query takes seconds to fail, which could use
+  /// up a short `--stale-limit`.
   var retryTimeMax = Backoff.limit
 
   /// - Throws: `.invalid`, naming `--service` if its length is wrong, or `--verify-target` if

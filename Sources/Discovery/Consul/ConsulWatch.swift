@@ -237,8 +237,8 @@ struct ConsulWatch {
       return .instances(entries, .partial, warning: warning)
     }
     // If the list is empty and we sent no token, ACLs may be hiding the nodes. So report a token
-    // fault, which makes the setup command refuse. The header above is no help: Consul omits it
-    // without a token, in a streamed response, and before 1.11.
+    // fault, which makes the setup command refuse. `X-Consul-Results-Filtered-By-ACLs` is no help
+    // here: Consul omits that header without a token, in a streamed response, and before 1.11.
     //
     // Report no fault in these cases:
     // - The agent's default ACL policy is `allow`, although the servers may still hide nodes.

@@ -1,9 +1,9 @@
 import Redirect
 import Sys
 
-/// The addresses of every host name that discovery uses. This folder resolves names in place of
-/// libcurl, because some versions of libcurl stop all transfers while a lookup hangs. `Inventory`
-/// owns the cache, and `Driver` runs the cache's lookups in a `Resolver`.
+/// The addresses of every host name that discovery uses. `Inventory` owns the cache, and `Driver`
+/// runs the cache's lookups in a `Resolver`. libcurl is not left to resolve names, because some of
+/// its versions stop all transfers while a lookup hangs.
 ///
 /// Terms in this folder's identifiers:
 /// - A *dialed* name is one that discovery connects to.

@@ -10,9 +10,9 @@ final class Resolver: Sendable {
   typealias Finished = (query: DNSQuery, result: DNSResult)
 
   static let threadsMax = 16
-  /// The most queries that may wait for a thread. If more arrive, the oldest fails. Its name is
-  /// probably no longer needed, because the queue has room for twice as many names as Consul may
-  /// list.
+  /// The most queries that may wait for a thread. If more arrive, the oldest fails. The limit is
+  /// twice as many names as Consul may list, so the oldest query is probably for a name that Consul
+  /// no longer lists.
   static let waitingMax = 2 * ServiceEntry.instancesMax
 
   private struct State {

@@ -128,6 +128,7 @@ struct MemberList: Equatable, Sendable {
     case stale
   }
 
+  /// One instance that Consul lists.
   struct Entry: Equatable, Sendable {
     let name: String
     /// The entry's redirect URL; nil without a usable address. Several entries may share a URL.

@@ -42,8 +42,8 @@ struct SourceHealth {
     staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
-  /// When to call `expire`; nil if `staleAt` is nil, or there is nothing to expire. A target can
-  /// expire. Without a target, what a failing (`.silent`) source last said can expire.
+  /// When to call `expire`: at `staleAt`, or nil if there is nothing to expire. What expires is the
+  /// target, or else the last response of a source that is now failing (`.silent`).
   func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
   /// Consul has responded with `list`.
@@ -63,8 +63,8 @@ struct SourceHealth {
       if !isProbed || target == nil || listsTarget { confirm(at: now) }
     case .stale:
       fail(list.warning ?? "the response is stale", as: .stale)
-      // Even a stale list confirms a target that it lists as active. If there is no target, a stale
-      // list confirms that fact only if the previous list was no better.
+      // Even a stale list confirms a target that it lists as active. It confirms the lack of a
+      // target only if the previous list was stale too, or there was none.
       let isBestKnown = previous == nil || previous?.completeness == .stale
       if listsTarget || (target == nil && isBestKnown) { confirm(at: now) }
     }
@@ -73,8 +73,8 @@ struct SourceHealth {
   mutating func record(probe state: HealthState, hasTarget: Bool, now: Moment) {
     guard isMeasuredByProbes, state.isReported else { return }
     succeed(at: now)
-    // While there is no target, any node's response confirms that. A target is confirmed only by
-    // its own response.
+    // Any node's response confirms the lack of a target. A target is confirmed only by a response
+    // from the target.
     if !hasTarget { confirm(at: now) }
   }
 

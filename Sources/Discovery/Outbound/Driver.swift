@@ -1,13 +1,11 @@
 import Sys
 
 /// Does the I/O of a `DiscoveryMachine`. `DiscoveryThread` calls it in the daemon, and
-/// `discoverNodes` in the one-shot commands.
+/// `discoverNodes` in the one-shot commands. It is confined to one thread, except for `loop.waker`.
 ///
-/// This folder is the HTTP client for Consul and the nodes. An `OutboundRequest` describes a GET
-/// request, a `Transfer` performs it with libcurl, and a `TransferLoop` runs many transfers at
-/// once. `OutboundSecurity` has the TLS settings, in which *authorities* are the trusted CAs.
-///
-/// Confined to one thread, except for `loop.waker`.
+/// The rest of this folder is the HTTP client for Consul and the nodes. An `OutboundRequest`
+/// describes a GET request, and `OutboundSecurity` its TLS settings. A `Transfer` performs the
+/// request with libcurl, and a `TransferLoop` runs many transfers at once.
 struct Driver {
   let loop: TransferLoop
   private let resolver: Resolver

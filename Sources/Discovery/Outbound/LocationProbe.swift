@@ -56,7 +56,8 @@ package struct LocationProbe {
     OutboundRequest(
       usesTLS: target.scheme == .https, host: target.host, port: port, addresses: addresses,
       path: "/v1/sys/health",
-      // Without `X-Vault-Inconsistent`, an OpenBao standby may forward the request.
+      // Without `X-Vault-Inconsistent`, an OpenBao standby may forward the request to the leader,
+      // and so seem active.
       fields: [("X-Vault-Request", "true"), ("X-Vault-Inconsistent", "fail")],
       timeout: Self.timeout, connectTimeout: Self.timeout, bodyBytesMax: 64 << 10,
       security: security)

@@ -125,7 +125,7 @@ struct OutboundFailure: Error, Equatable, Sendable {
 
   enum TLSFault: Sendable { case notTLS, wrongName, unknownIssuer, expired, invalidCertificate }
 
-  /// Whether the server took part in a TLS handshake for this request.
+  /// How far a request's TLS handshake got.
   enum Handshake: Sendable {
     /// The handshake did not finish, or the request has no TLS. A TCP connection alone proves
     /// nothing, because the kernel accepts connections for a frozen process.

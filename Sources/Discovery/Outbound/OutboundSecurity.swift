@@ -21,7 +21,7 @@ package struct OutboundSecurity: Hashable, Sendable {
   /// Verifies the server by the system's CAs, and presents no certificate.
   package init() {}
 
-  /// Nil means the system's CAs.
+  /// The trusted CAs; nil means the system's CAs.
   package var authorities: ServerAuthorities? { credentials.authorities }
 
   /// The trusted CA that expires last. After that date, no server can be verified. The CA that

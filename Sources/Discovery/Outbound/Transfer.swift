@@ -119,10 +119,10 @@ final class Transfer {
     let security = request.security
     set(CURLOPT_SSL_VERIFYPEER, security.verifies ? 1 : 0)
     set(CURLOPT_SSL_VERIFYHOST, security.verifies ? 2 : 0)
-    // Keep Consul and the nodes from sharing a connection, by giving them different option values
-    // that both allow up to TLS 1.3. Otherwise a connection that was verified with Consul's CAs
-    // could be reused for a node at the same address, or vice versa. That is because libcurl
-    // compares only its own TLS options, and not the CAs and the certificate that `prepare` sets.
+    // Before libcurl reuses a connection, it compares its own TLS options, but not the CAs and the
+    // certificate that `prepare` sets. A connection that was verified with Consul's CAs could thus
+    // be reused for a node at the same address, or vice versa. To prevent that, give Consul and the
+    // nodes different option values, which both allow up to TLS 1.3.
     let newest = request.service == .consul ? CURL_SSLVERSION_MAX_TLSv1_3 : CURL_SSLVERSION_MAX_NONE
     set(CURLOPT_SSLVERSION, Int(CURL_SSLVERSION_TLSv1_2) | Int(newest))
     // Never resume a session. The server would send no certificate, so an expired or no longer

@@ -3,8 +3,7 @@ import Sys
 /// The environment variables that the configuration reads. Tests can make their own.
 ///
 /// This folder parses discovery's input. The settings are read with `Environment` and `URLParts`,
-/// and responses and the state file with `decodeJSON`. *Leftover syntax* is quotes or a `#` comment
-/// that ended up in a value, because no shell removed them.
+/// and responses and the state file with `decodeJSON`.
 package struct Environment: Sendable {
   private let variables: [String: String]
 

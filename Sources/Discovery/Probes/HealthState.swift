@@ -79,7 +79,7 @@ enum HealthState: Equatable, Sendable {
   /// Whether the node is up, but has rejected the probe. That says nothing about its role.
   var isProbeRejected: Bool { reported == .rateLimited || reported == .unauthorized }
 
-  /// The state as health, metrics and the log show it.
+  /// The state as the health response, the metrics and the log show it.
   var reported: NodeState {
     switch self {
     case .active: .active
@@ -131,7 +131,7 @@ struct HealthReport: Equatable, Sendable {
   private(set) var clusterID: String?
   /// How long a rate-limited node wants to be left alone.
   private(set) var retryAfter: Duration?
-  /// Whether a probe that timed out had completed a TLS handshake.
+  /// If the probe timed out: how far its TLS handshake got. Otherwise `.missing`.
   private(set) var handshake = OutboundFailure.Handshake.missing
 
   /// The fields that all versions of Vault and OpenBao have.

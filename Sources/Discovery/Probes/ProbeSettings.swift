@@ -61,9 +61,9 @@ enum Probe: Hashable, Sendable {
 
   /// The age up to which a connection is reused. A new one verifies the certificate again.
   static let connectionAgeMax = Duration.seconds(60)
-  /// The age limit for a seed's connection. A seed may be a load balancer, and only a new
-  /// connection shows that it now leads to another cluster. Clients move to that cluster 30 s
-  /// later.
+  /// The age limit for a seed's connection. A seed may be a load balancer that is switched to
+  /// another cluster, while an open connection still reaches the old cluster. Clients move 30 s
+  /// after a new connection has shown the switch.
   static let seedConnectionAgeMax = Duration.seconds(55)
   /// The age limit while there is no target. Behind a virtual address or a load balancer, only a
   /// new connection can reach another node.

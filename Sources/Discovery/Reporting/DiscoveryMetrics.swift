@@ -125,7 +125,8 @@ final class DiscoveryMetrics: Sendable {
   }
 
   /// The metrics of the nodes' certificates. They are not exported as `tls_certificate_*`, because
-  /// the alert on those metrics would fire long before a node's renewal is due.
+  /// the alert on those metrics fires with up to a third of the lifetime left, long before a node's
+  /// renewal is due.
   private func certificateFamilies(_ values: Values) -> [MetricFamily] {
     let sorted = values.certificates.sorted { $0.certificate.notAfter < $1.certificate.notAfter }
     let selected = NodeCertificate.Role.allCases.flatMap { role in

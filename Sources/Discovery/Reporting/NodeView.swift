@@ -1,15 +1,14 @@
 import Redirect
 
-/// One node as operators see it: in health, on the status page, in the log and in `--print-target`.
+/// One node as the health response, the status page, the log and `--print-target` show it.
 ///
-/// This folder describes discovery's results, and never chooses the target. In the daemon,
-/// `Publisher` uses it for the status, the log and the metrics. The one-shot commands call
-/// `discoverNodes`, and get a `NodeTable`. An *entry* is one instance that Consul lists.
+/// Like the rest of this folder, it only reports what discovery has decided. The daemon reports
+/// through `Publisher`, and the one-shot commands through `discoverNodes`.
 struct NodeView {
   let name: String
   /// `host:port`; nil if there is no usable address.
   let address: String?
-  /// What Consul says about the node; nil if Consul does not list the node, or is not used.
+  /// The node's entry in Consul's list; nil if Consul does not list the node, or is not used.
   let entry: MemberList.Entry?
   /// The node as `Selection` sees it. Nil if Consul's entry has no usable address, or if another
   /// entry has the same redirect URL and is used instead.

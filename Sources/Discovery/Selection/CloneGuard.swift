@@ -114,7 +114,7 @@ struct CloneGuard {
     return active.filter { $0.target != target }.flatMap { leader -> [Node] in
       let followers = voters.filter { $0.names(leader) }
       let isUnfamiliar = !isFamiliar(leader) && !followers.contains(where: isFamiliar)
-      // A leader that is already marked as a clone's counts as small, however many votes it has.
+      // A leader with more votes than the target counts as a clone's only if it is already marked.
       let isSmall = followers.count <= ourVotes || isMarked(leader)
       return isUnfamiliar && isSmall && !leader.names(ours) ? [leader] + followers : []
     }

@@ -23,8 +23,9 @@ struct StaticSource: MemberSource {
   }
 
   /// Adds the host name to a target from the state file. If the node was found through a name with
-  /// several nodes, the file has only its IP address. Without the name, the target would look like
-  /// a different node once the name resolves.
+  /// several nodes, the file has only its IP address. Nodes are compared by the URL at which they
+  /// are probed, and that URL has the name. So without the name, the target would not match its own
+  /// member once the name resolves.
   ///
   /// The name can be inferred only if the IP address is not itself in `--vault-addr`, and exactly
   /// one name there has the node's scheme and port.
