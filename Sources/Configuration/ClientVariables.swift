@@ -9,7 +9,7 @@ package struct ClientSetting: Sendable {
   /// The setting's variables. The first that is set wins.
   package let variables: [String]
   fileprivate let use: Use
-  /// Another setting's variable. While that variable is set, this setting is ignored.
+  /// The variable of another setting that overrides this setting; nil if there is none.
   fileprivate var unless: String?
 
   package static let all: [ClientSetting] = {
@@ -21,8 +21,9 @@ package struct ClientSetting: Sendable {
       ClientSetting(variables: ["BAO_" + $0, "VAULT_" + $0], use: .probes)
     }
     return consul + vault + [
-      // List the token apart from the token file. If they were one setting, a token left in an
-      // admin's shell could replace the configured file.
+      // List the token apart from the token file. The setup command treats the variables of one
+      // setting as interchangeable, so a token left in an admin's shell could otherwise replace the
+      // configured file.
       ClientSetting(
         variables: ["CONSUL_HTTP_TOKEN"], use: .consul, unless: "CONSUL_HTTP_TOKEN_FILE"),
       ClientSetting(variables: AuthoritySource.consulVariables, use: .consul),

@@ -31,8 +31,8 @@ extension ConnectionBudget {
       Self.descriptorsReserved + discovery + listeners + 2 * loops
       + reservedListeners * limits.capacity.reservedConnections
     let allowed = FileDescriptor.countMax
-    // Half of the connections may be relays, with two sockets each. So two connections need three
-    // descriptors.
+    // Half of the connections may be relays, with two sockets each. So allow three descriptors for
+    // every two connections: one HTTP connection and one relay.
     let available = relays ? (allowed - needed - 1) / 3 * 2 : allowed - needed
     guard available > 0 else {
       let minimum = relays ? needed + 4 : needed + 1

@@ -15,7 +15,8 @@ package enum Console {
 
   package static func warning(_ message: String) { write(message, level: .warning) }
 
-  /// The journal gets a priority prefix, so that `journalctl -p err` shows why startup failed.
+  /// If standard error goes to systemd's journal, the line gets a priority prefix, so that
+  /// `journalctl -p err` shows why startup failed.
   private static func write(_ message: String, level: Log.Level) {
     let journal = processEnvironment()["JOURNAL_STREAM"]
     let isJournal = LogWriter.styleOfStandardError(journalStream: journal) == .journal

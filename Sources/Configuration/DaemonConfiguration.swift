@@ -111,8 +111,8 @@ package struct DaemonConfiguration {
 
   package var environment: [String: String] { settings.environment }
 
-  /// Whether systemd owns every `public` socket, so that its clients wait in the kernel during a
-  /// restart. The passthrough port does not count.
+  /// Whether systemd owns every `public` socket, so that the ports stay open during a restart, and
+  /// new clients wait. The passthrough port does not count.
   package var hasActivatedClientPorts: Bool {
     endpoints.allSatisfy { endpoint in
       if case .activated = endpoint.source { true } else { endpoint.name != .public }
@@ -127,9 +127,9 @@ package struct DaemonConfiguration {
     return sha256Text(bytes.span)
   }
 
-  /// The setup command sets this variable, because it configures the client port only in the socket
-  /// unit. A daemon that gets no client socket then exits with 71, instead of listening on port
-  /// 8080.
+  /// This variable makes the daemon exit with 71 if systemd passes no client socket. The setup
+  /// command sets it, because that command configures the client port only in the socket unit.
+  /// Without the socket, the daemon would listen on the default port, 8080.
   ///
   /// The name lacks the prefix `VAULT_REDIRECTOR_`, because a variable with that prefix is refused
   /// unless it names an option.

@@ -56,9 +56,8 @@ extension DiscoveryConfiguration {
 
 extension Settings {
   /// A digest of the options that decide which nodes are found, and by which URLs. The state file
-  /// stores the digest to detect state that was saved with other options, and could lead to another
-  /// cluster. Because the digest is stored, its algorithm (64-bit FNV-1a) is part of that file's
-  /// format.
+  /// stores the digest, because state that was saved with other options could name a node of
+  /// another cluster. So the algorithm (64-bit FNV-1a) is part of that file's format.
   func discoveryDigest(_ options: Options, _ environment: Environment) -> String {
     let flags: [OptionKey] = [
       .consulHostPort, .vaultAddr, .vaultSeed, .service, .datacenter,

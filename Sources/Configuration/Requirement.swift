@@ -131,9 +131,9 @@ struct Requirement {
     ]
   }
 
-  /// A listener that gets its socket from systemd ignores its address and port flags. Setting its
-  /// address is an error, because the address was meant to restrict who can connect. Setting
-  /// `--port` is only a warning.
+  /// A listener that gets its socket from systemd ignores the flags for its address and port.
+  /// Setting the address flag is an error, because the address was meant to restrict who can
+  /// connect. Setting `--port` is only a warning.
   private static func ofActivatedSocket(_ socket: ActivatedSocket) -> Requirement? {
     let addressFlags: [String: OptionKey] = [
       "https": .bind, "http": .bind, "admin": .admin, "health": .healthListen,

@@ -20,9 +20,9 @@ struct FlagSpec: Sendable {
     return Dictionary(uniqueKeysWithValues: flags.map { ($0.name, $0) })
   }()
 
-  /// The short flags, which are those of the Python vault-redirector 0.2.0. Only their long names
-  /// may be abbreviated, as in `--poll`. ArgumentParser does not expose short names, so a test
-  /// compares this table with `--help`.
+  /// The short flags, which are those of the Python vault-redirector 0.2.0. A long name may be
+  /// abbreviated, as in `--poll`, only if its flag is in this table. ArgumentParser does not expose
+  /// short names, so a test compares this table with `--help`.
   static let letters: [Character: OptionKey] = [
     "h": .help, "v": .verbose, "l": .logDisable, "V": .version, "S": .https,
     "I": .ip, "p": .pollInterval, "P": .port, "c": .certPath, "k": .keyPath,

@@ -42,9 +42,9 @@ struct JoinedArgument {
       + "instead of ${OPTS}"
   }
 
-  /// Replaces the error's message, which may quote a secret, with `explanation`. In case the
-  /// argument was not joined after all, this appends the original cause, if that can be described
-  /// without quoting the value.
+  /// Replaces the error's message, which may quote a secret, with `explanation`. The argument may
+  /// not be joined after all, so the new message also gives the original error's cause. It omits a
+  /// cause that cannot be described without quoting the value.
   func explaining(_ error: CommandError) -> CommandError {
     var explained = error
     explained.message = explanation

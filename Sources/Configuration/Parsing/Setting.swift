@@ -100,9 +100,9 @@ private struct WrittenValue {
   }
 
   func invalid(_ item: String, expected: String, hint: String?) -> CommandError {
-    // If the text has an `@`, it may be a URL with a password, so pass the whole text to `quoted`.
-    // `quoted` finds a password by its `@`, and would miss the part that a comma in the password
-    // has split off.
+    // `quoted` hides a URL's password, which it finds by the `@` after it. A comma in the password
+    // splits the URL into items, and the first item lacks the `@`. So pass the whole text if it has
+    // an `@`.
     let shown = quoted(text.contains("@") ? text : item)
     let remedy = leftoverSyntax(in: text) ?? hint
     return .usage(key, "expected \(expected), got \(shown)" + (remedy.map { "; \($0)" } ?? ""))

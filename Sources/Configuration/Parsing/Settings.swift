@@ -126,8 +126,8 @@ package struct Settings {
       + (self[.consulHostPort]?.value.map { ["--", $0] } ?? [])
   }
 
-  /// Prefixes an error that was found after parsing with the variable or `@FILE` line of its
-  /// setting. Adds no prefix if the setting is ambiguous.
+  /// For an error that was found after parsing, adds a prefix that names the variable or `@FILE`
+  /// line at fault. Adds no prefix if several origins could be at fault.
   package func locate(_ found: CommandError) -> CommandError {
     let error = explainingJoinedArgument(found)
     let named = error.flags.flatMap { flag in all.filter { $0.key.name == flag } }

@@ -83,8 +83,8 @@ final class ClientTrust: Sendable {
       // A CRL can be limited to one distribution point. Real client certificates may name that
       // point, but the dummy certificate of `trialError` names none.
       case X509_V_ERR_DIFFERENT_CRL_SCOPE: return nil
-      // Do not warn if this CA has issued another client CA: it might sign only CAs, and then needs
-      // no CRL.
+      // Do not warn if `authority` has issued another client CA. It might sign only CAs, and only
+      // the issuer of a client's own certificate needs a CRL.
       case X509_V_ERR_UNABLE_TO_GET_CRL where issuers.contains(authority.subject): return nil
       default:
         return .clientsRejected(

@@ -5,11 +5,11 @@ import Sys
 /// while it stays connected. Confined to the session's thread.
 ///
 /// This folder implements client authentication (`--client-ca`). `TLSContext` installs the OpenSSL
-/// callbacks, and each `TLSSession` owns a verifier. The *trust* (`ClientTrust`) is the client CAs
-/// and CRLs. Each reload publishes a new *generation* of the trust in `ClientTrustStore`.
+/// callbacks, and each `TLSSession` owns a verifier. The verifier gets the current client CAs and
+/// CRLs from `ClientTrustStore`.
 final class ClientVerifier {
-  /// How often a connected client is verified again if there is no reload, because its certificate
-  /// or a CRL may have expired.
+  /// How often a connected client is verified again. Even without a reload, its certificate or a
+  /// CRL may have expired.
   private static let interval = Timeout(seconds: 60)
 
   private let store: ClientTrustStore
@@ -19,8 +19,8 @@ final class ClientVerifier {
   /// a CA rotation, a cross-certificate among them may be the only path to a trusted CA.
   ///
   /// They are stored as DER, because parsed certificates take up to sixty times the memory. That
-  /// matters, because an attacker needs no key to fill this list: sending somebody else's valid
-  /// certificate as the leaf is enough.
+  /// matters, because the list is filled before the client proves that it has the leaf's key. An
+  /// attacker can fill it by sending somebody else's valid certificate as the leaf.
   private var spareCertificates: [[UInt8]] = []
 
   /// Registers with `ssl`, which must be freed before this object. Nil if out of memory.
@@ -126,9 +126,9 @@ extension ClientVerifier {
   /// Whether the session's full handshake, in which the client proved that it has its private key,
   /// was at most one ticket lifetime ago.
   ///
-  /// Without this limit, an attacker who forged one ticket with a stolen ticket key could go on
-  /// resuming after that key has expired. That is because in TLS 1.3, each resumption issues a new
-  /// ticket under the current key (RFC 8446 §4.6.1).
+  /// In TLS 1.3, each resumption issues a new ticket under the current ticket key
+  /// (RFC 8446 §4.6.1). So without this limit, an attacker who forged one ticket with a stolen
+  /// ticket key could go on resuming after the stolen key has expired.
   private static func isRecent(_ session: OpaquePointer?) -> Bool {
     var bytes: UnsafeMutableRawPointer?
     var count = 0

@@ -6,8 +6,8 @@ import COpenSSL
 ///
 /// OpenSSL's own revocation check would miss revoked certificates:
 ///
-/// - It consults one CRL per certificate, but with performance replication, Vault has several CRLs
-///   for one CA.
+/// - It consults one CRL per certificate, but with Vault's performance replication, each cluster
+///   has its own CRL for the same CA.
 /// - It prefers an old valid CRL to a newer invalid CRL.
 /// - It stops at the first trusted CA, and so misses a revoked CA higher up.
 struct RevocationPolicy: Sendable {

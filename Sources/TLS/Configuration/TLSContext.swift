@@ -112,8 +112,8 @@ extension TLSContext {
     credentials.flatMap { $0.verdict(at: now).rejections }
   }
 
-  /// The input of `PairDecision` for each of this context's pairs, as a renewal of the chain in the
-  /// file `path`. If that file is missing or unusable, each result's `current` is nil.
+  /// Treats each of this context's pairs as a renewal of the chain in the file `path`, for
+  /// `PairDecision` to judge. If that file is missing or unusable, each result's `current` is nil.
   ///
   /// - Throws: if the file exists but cannot be read.
   package func replacements(of path: String, isClientCertificate: Bool) throws(TLSError)
@@ -182,8 +182,8 @@ extension TLSContext {
   private var trial: TrialHandshake { TrialHandshake(credentials: credentials, policy: policy) }
 
   /// Whether ordinary clients might be unable to connect: AES-128-GCM is off in TLS 1.3, or no key
-  /// is RSA or P-256. Checking this first saves ordinary settings the cost of a trial handshake at
-  /// each start.
+  /// is RSA or P-256. `warnings` checks this first, to avoid the cost of a `TrialHandshake` at each
+  /// start.
   private var hasUncommonSettings: Bool {
     !policy.cipherSuites.split(separator: ":").contains("TLS_AES_128_GCM_SHA256")
       || !facts.contains { $0.key.hasPrefix("RSA") || $0.key.hasSuffix("P-256") }
@@ -233,8 +233,9 @@ private func configure(_ context: OpaquePointer) throws(TLSError) {
 /// as when the ticket was issued. The value is a hash of:
 ///
 /// - The client CAs and the policy, so that a client cannot avoid new settings by resuming.
-/// - The server's names. A resuming client sees no certificate. Without the names, it could resume
-///   at another service that has the same ticket keys, and not notice (RFC 8446 §4.6.1).
+/// - The server's names. A resuming client sees no certificate. If the hash lacked the names, the
+///   client could resume at another service that has the same ticket keys, and not notice
+///   (RFC 8446 §4.6.1).
 private func setSessionIDContext(
   _ context: OpaquePointer, _ credentials: [TLSCredentials], _ policy: TLSPolicy,
   _ clients: ClientTrust?

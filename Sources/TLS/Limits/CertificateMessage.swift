@@ -4,9 +4,9 @@ import COpenSSL
 /// every certificate before it verifies any, so even an untrusted peer can make it do costly
 /// parsing.
 ///
-/// This folder checks what a peer sends early in a handshake, mainly to limit its cost in CPU time
-/// and memory. `TLSContext` installs the checks as OpenSSL callbacks. `limitServerMessages` applies
-/// this type's check to connections to Consul and the nodes.
+/// Like the other checks in this folder, this one mainly limits the CPU time and memory that a
+/// handshake can cost. `TLSContext` installs the checks as OpenSSL callbacks. `limitServerMessages`
+/// installs `check` on connections to Consul and the nodes.
 ///
 /// A message is rejected if:
 ///

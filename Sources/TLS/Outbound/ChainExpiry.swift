@@ -2,7 +2,7 @@ import COpenSSL
 
 /// The leaf of a server's verified chain, and the CA whose expiry would first break that chain. The
 /// CA is reported separately. If only the earliest expiry were reported, a leaf that is renewed
-/// every day would hide that its CA expires soon.
+/// every day would expire first, and so hide that its CA expires soon.
 ///
 /// A probed node's chain is verified on each new connection, so about once a minute.
 package struct ChainExpiry: Equatable, Sendable {

@@ -17,8 +17,8 @@ package final class OutboundHandshake {
     /// the reply.
     case proceeding
     /// The server requested a client certificate, and has sent nothing since we replied with ours,
-    /// or with none. The request does not prove that one is required: by default, Vault asks for a
-    /// certificate but accepts clients without one.
+    /// or with none. The request does not prove that a certificate is required: by default, Vault
+    /// asks for a certificate but accepts clients without one.
     case certificateSent
     /// The server sent this fatal alert after our reply to its certificate request.
     case certificateRejected(alert: UInt8)

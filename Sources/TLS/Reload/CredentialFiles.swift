@@ -1,8 +1,8 @@
 /// The last good content of each file of a configuration.
 ///
-/// If a file is unusable, `init` keeps its old content, and still replaces the other files. A
-/// failure after `init` can discard the whole reload, so every check of a single file must run in
-/// `init`.
+/// If a file is unusable, `init` keeps its old content, and still replaces the other files. So
+/// every check of a single file must run in `init`. A check that failed later could discard the
+/// whole reload, including the good files.
 struct CredentialFiles {
   private let configuration: TLSConfiguration
   /// One entry for each pair of the configuration, in its order.
@@ -83,8 +83,9 @@ struct CredentialFiles {
       clients, authorityFile.content, crls, skipped: authorityFile.skipped + crlFile.skipped)
   }
 
-  /// Warns of each client CA of `old` whose key is gone, and of each CRL that is gone without a
-  /// newer one. The removal may be an accident, because a truncated file can look complete.
+  /// Warns of each client CA and CRL of `old` that the new files lack. CAs are compared by key, and
+  /// a CRL that a newer CRL replaces does not count. The removal may be an accident: a file that is
+  /// truncated between two PEM blocks still loads.
   func removed(since old: CredentialFiles) -> [TLSWarning] {
     guard let clients = configuration.clients else { return [] }
     let kept = authorities?.namesByKey ?? [:]

@@ -4,9 +4,9 @@ package import Sys
 /// Detects changes of the listeners' TLS files, and publishes a new `TLSContext` once they have
 /// stopped changing. The files are the pairs, the client CAs, the CRLs and the ticket keys.
 ///
-/// This folder is the reload logic: `CredentialFiles` reads the files, and keeps the last good
-/// content of each. An *attempt* is one try at loading the files. The daemon's `TLSReloader` owns
-/// the watch, and must use it on a single thread that is not a worker's.
+/// The watch reads the files through `CredentialFiles`, which keeps the last good content of each.
+/// The daemon's `TLSReloader` owns the watch, and must use it on a single thread that is not a
+/// worker's.
 ///
 ///     unchanged ──files differ──► changing ──same at the next poll──► reloaded ──► unchanged
 ///                                  └──differ again──┘
@@ -130,8 +130,8 @@ package struct CredentialWatch {
     return result
   }
 
-  /// Publishes the new client CAs and CRLs before the new context, so that a revoked client cannot
-  /// begin a new session in between.
+  /// Publishes the new client CAs and CRLs before the new context, so that a session of the new
+  /// context cannot admit a revoked client under the old CRLs.
   private mutating func replace(
     with next: inout CredentialFiles, _ result: inout TLSReloadResult
   ) throws(TLSError) {

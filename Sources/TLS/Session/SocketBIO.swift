@@ -5,17 +5,18 @@ package import Sys
 /// A custom BIO (OpenSSL's I/O interface) that connects a TLS session to its socket and to the
 /// connection's send buffer. Confined to the thread of its worker.
 ///
-/// For fairness, a session may read only a *budget* of bytes before the worker serves other
-/// connections. The budget is enforced here, beneath `SSL_read`, because one `SSL_read` can loop
-/// over many records. When the budget is used up, the BIO reports "retry", which ends that loop.
+/// For fairness, a worker serves each connection for one *time slice*, and then moves on. In a time
+/// slice, a session may read only a *budget* of bytes. The budget is enforced here, beneath
+/// `SSL_read`, because one `SSL_read` can loop over many records. When the budget is used up, the
+/// BIO reports "retry", which ends that loop.
 @safe
 package final class SocketBIO {
   /// The maximum number of steps that OpenSSL's state machine may take for one connection after the
   /// handshake. This limits key updates, alerts and attempts to renegotiate, which cost the server
   /// work but carry no request. No real client needs a dozen of these messages.
   ///
-  /// A key update takes 3 steps, so the limit allows 21 updates. An update that the server must
-  /// answer with its own takes 5 steps, so the limit allows about 13 of those.
+  /// A key update takes 3 steps, so the limit allows 21 updates. If the server must update its own
+  /// key in response, an update takes 5 steps, and the limit allows about 13.
   package static let idleMessagesMax = 64
 
   /// The maximum number of bytes that a client may send before the server responds to its
@@ -68,8 +69,9 @@ package final class SocketBIO {
   package var hasSentServerHello: Bool {
     // `destroy` clears the pointer before the session is freed.
     guard let ssl = unsafe ssl else { return false }
-    // In TLS 1.3 and in a resumption, the server sends Finished together with the ServerHello. So
-    // ask for the length of the sent Finished message. With a count of 0, OpenSSL writes nothing.
+    // In TLS 1.3 and in a resumption, the server sends Finished together with the ServerHello. So a
+    // sent Finished shows that the ServerHello was sent. With a count of 0, OpenSSL only returns
+    // the message's length, and writes nothing.
     var unused: UInt8 = 0
     if unsafe SSL_get_finished(ssl, &unused, 0) > 0 { return true }
     // In a full TLS 1.2 handshake, OpenSSL chooses the cipher and sends the ServerHello in one

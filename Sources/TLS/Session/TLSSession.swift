@@ -3,9 +3,8 @@ package import Sys
 
 /// The TLS state of one connection, confined to the thread of its worker.
 ///
-/// This folder runs the server's side of TLS for Frontend's `Transport`. A *BIO* is OpenSSL's I/O
-/// interface, which `SocketBIO` implements. A *time slice* is the work that a worker does for one
-/// connection before it serves the next, and the *budget* is the bytes that may be read in it.
+/// A session runs the server's side of TLS for Frontend's `Transport`. It does its I/O through a
+/// `SocketBIO`, which implements OpenSSL's I/O interface, *BIO*.
 ///
 ///     init ─► handshake ─► read / write ─► closeNotify ─► (deinit)
 ///                └──────────┴──► failed: its alert, if any, is in the send buffer

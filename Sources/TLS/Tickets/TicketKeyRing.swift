@@ -11,8 +11,9 @@ import Sys
 /// - Random keys, which `TicketKeyState` can save across a restart. The newest key encrypts, and
 ///   the two before it still decrypt.
 /// - Keys from a `TicketKeyFile` that several servers share, as with HAProxy's `tls-ticket-keys`.
-///   The second to last key encrypts, and the last three decrypt. So every server knows a key
-///   before any server encrypts with it.
+///   The second to last key encrypts, and the last three decrypt. A new key is added last, so it
+///   only decrypts until the next key is added. Thus every server knows a key before any server
+///   encrypts with it.
 ///
 /// A ticket from a key that only decrypts is accepted, and the client gets a new ticket.
 ///

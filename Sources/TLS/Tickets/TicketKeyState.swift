@@ -59,8 +59,8 @@ package struct TicketKeyState: Sendable {
   }
 
   /// Returns why a process of this user could not use or write the file, or nil if it could.
-  /// Nothing is written. A file of another user is not checked, because the service may run as that
-  /// user.
+  /// Nothing is written. A file that another user owns is not checked, because the service may run
+  /// as its owner.
   package static func check(path: String, at now: Int64) -> TLSError? {
     var status = stat()
     // lstat(2) fills `status` if it returns 0.

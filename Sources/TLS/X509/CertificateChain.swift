@@ -14,25 +14,6 @@ import COpenSSL
 ///
 /// Each pointer that is passed to OpenSSL below is safe, because `certificates` owns it and OpenSSL
 /// does not keep it.
-///
-/// After one root rotation with one cross-certificate, OpenSSL, Go, GnuTLS and Java accept the
-/// chain from `sent(at:)`, whichever root they trust.
-///
-/// Known limits: in these root rotations, no order of the certificates suits every library.
-///
-/// - Two rotations between roots of different names: GnuTLS rejects the chain if it trusts only the
-///   newest root. Removing the older cross-certificate and the oldest root from the file fixes
-///   that, but locks out clients that have only the oldest root.
-/// - A certificate names its issuer by the new root's serial number, as easy-rsa's do: OpenSSL does
-///   not accept the cross-certificate as that issuer, so curl and Python need the new root.
-/// - The file has two certificates of the old root: GnuTLS rejects the chain if it trusts only the
-///   new root. Removing one fixes that.
-/// - The chain exceeds the cross-certificate's path length: every client with only the old root
-///   rejects it, and GnuTLS and Java do even with both roots.
-/// - Vault's `sign-self-issued` links two roots of one name: only Go follows that link.
-/// - Several older roots cross-sign the new one: curl and GnuTLS can reject the chain unless their
-///   root is that of the file's first cross-certificate. Only the longest-lived cross-certificate
-///   gets an expiry alert.
 struct CertificateChain: Sendable {
   let certificates: [Certificate]
 
@@ -120,6 +101,25 @@ struct CertificateChain: Sendable {
   /// - If it comes last, a Java client with only the old root fails.
   /// - If it follows the old root, a GnuTLS client with only the new root fails.
   ///
+  /// After one root rotation with one cross-certificate, OpenSSL, Go, GnuTLS and Java accept the
+  /// result, whichever root they trust.
+  ///
+  /// Known limits: in these root rotations, no order of the certificates suits every library.
+  ///
+  /// - Two rotations between roots of different names: GnuTLS rejects the chain if it trusts only
+  ///   the newest root. Removing the older cross-certificate and the oldest root from the file
+  ///   fixes that, but locks out clients that have only the oldest root.
+  /// - A certificate names its issuer by the new root's serial number, as easy-rsa's do: OpenSSL
+  ///   does not accept the cross-certificate as that issuer, so curl and Python need the new root.
+  /// - The file has two certificates of the old root: GnuTLS rejects the chain if it trusts only
+  ///   the new root. Removing one of the two certificates fixes that.
+  /// - The chain exceeds the cross-certificate's path length: every client with only the old root
+  ///   rejects it, and GnuTLS and Java do even with both roots.
+  /// - Vault's `sign-self-issued` links two roots of one name: only Go follows that link.
+  /// - Several older roots cross-sign the new root: curl and GnuTLS can reject the chain unless
+  ///   they trust the issuer of the file's first cross-certificate. Only the longest-lived
+  ///   cross-certificate gets an expiry alert.
+  ///
   /// - Parameter now: Unix time.
   func sent(at now: Int64) -> CertificateChain {
     let others = Array(certificates.dropFirst())
@@ -205,8 +205,8 @@ struct CertificateChain: Sendable {
   }
 
   /// A warning if the file has several certificates for the leaf's key, as when a renewal was
-  /// appended to it. The server uses the first. It cannot choose by date, because an old
-  /// certificate may expire later than its renewal.
+  /// appended to it. The server uses the first certificate, and cannot choose by date, because an
+  /// old certificate may expire later than its renewal.
   func severalLeaves(path: String) -> TLSWarning? {
     let hasOther = certificates.contains { $0.hasSameKey(as: leaf) && !$0.isSame(as: leaf) }
     guard hasOther else { return nil }
@@ -218,7 +218,7 @@ struct CertificateChain: Sendable {
   ///
   /// - A root needs no issuer.
   /// - The last intermediate needs none either, because clients have its root. A leaf does need its
-  ///   issuer, because few CAs work without an intermediate.
+  ///   issuer, which is rarely a root.
   /// - The cross-signed roots that `ordered` puts last are not checked. They may be the issuer of
   ///   any earlier certificate.
   func brokenLink(path: String) -> TLSWarning? {

@@ -29,7 +29,7 @@ import COpenSSL
 /// - A leaf with only a common name, which curl accepts and Go does not.
 ///
 /// An expired cross-certificate above the leaf's issuer is not rejected. It raises an expiry alert,
-/// unless the file or this host has the root that it stands for.
+/// unless the file or this host has the root with the same name and key.
 package struct CertificateVerdict: Sendable {
   /// A reason for which clients are known to reject a chain.
   package struct Rejection: Equatable, Sendable {
@@ -160,7 +160,8 @@ package struct CertificateVerdict: Sendable {
     // checks and Go's comparison of issuer names both need that issuer.
     let isLeafAlone = path.certificates.count == 1 && !path.top.isSelfSigned
     // If the file has two certificates of one CA, OpenSSL's clients take the first, even if its
-    // signature is weak. `path` may have the other, so check the whole file.
+    // signature is weak. `path` may have the second certificate instead, so check the signatures of
+    // the whole file.
     let hasOddSignature = chain.certificates.contains {
       !$0.isSelfSigned && CertificateFields($0)?.hasAllowedSignature == false
     }
@@ -227,9 +228,9 @@ package struct CertificateVerdict: Sendable {
     return hasLinkAboveTop(previous) && !hasLinkAboveTop(chain)
   }
 
-  /// Whether a leaf from a new CA comes with the wrong intermediate, such as the old CA's. The
-  /// leaf's issuer is then in neither chain, although the intermediate shows that clients need one.
-  /// False if the previous chain lacked its own leaf's issuer too.
+  /// Whether a leaf from a new CA comes with the wrong intermediate, such as the old CA's. That is
+  /// assumed if the new chain has an intermediate, but neither chain has the new leaf's issuer.
+  /// False if the previous chain lacked the previous leaf's issuer too.
   private func hasWrongIntermediate(since previous: CertificateChain) -> Bool {
     let isIssuerUnknown = [chain, previous].allSatisfy { $0.issuers(of: chain.leaf).isEmpty }
     let hasIntermediate = chain.certificates.dropFirst().contains { !$0.isSelfSigned }

@@ -225,8 +225,8 @@ extension Span<UInt8> {
   }
 
   /// Whether the bytes begin with a DER SEQUENCE. Its tag, 0x30, is also the character "0". To rule
-  /// out text, the length must have the long form (128 bytes or more). A shorter key is recognised
-  /// by its first element, an INTEGER.
+  /// out text, the length after the tag must have the long form (128 bytes or more), whose first
+  /// byte is not ASCII. A shorter SEQUENCE counts if it begins with an INTEGER, as a key does.
   fileprivate var beginsWithDER: Bool {
     count > 2 && self[0] == 0x30 && ((0x80...0x84).contains(self[1]) || self[2] == 0x02)
   }

@@ -2,8 +2,8 @@
 ///
 /// The install and setup commands are strict, because an operator is there to correct the fault.
 /// The other callers run unattended. They reject only a pair that is worse than the current one,
-/// because a mistaken rejection lets the current certificate expire. The table shows what each
-/// caller does. A number is the exit code of a command that refuses the pair.
+/// because a mistaken rejection blocks the renewal, and the current certificate then expires. The
+/// table shows what each caller does. A number is the exit code of a command that refuses the pair.
 ///
 /// | The new pair | Install or setup command | Reload, certbot hook, AWS module | Sync |
 /// |---|---|---|---|
@@ -16,8 +16,8 @@
 /// | is older | install, but see `hasRecord` | install | reject, unless `isCurrentFromSource` |
 /// | becomes valid within an hour | 69 | wait | reject until then |
 ///
-/// - "The last sixth" and "the last day" are parts of the current leaf's lifetime. A sync rejects
-///   until both have begun.
+/// - "The last sixth" and "the last day" are parts of the current leaf's lifetime. "Until the last
+///   day" means until both parts have begun.
 /// - Once the current leaf has expired, an unattended caller objects only to a pair that shares no
 ///   name. A sync also still objects to an older pair.
 /// - "Wait" means that the hook installs the pair, and the daemon serves it once it is valid. The
@@ -30,14 +30,15 @@ package struct PairDecision: Sendable {
     /// A renewal tool's hook, or a script that acts on the output of `--check-replacement`.
     case hook
     /// A sync of a source file. A sync is stricter than a reload, because another program may have
-    /// reused the source file's path.
+    /// written an unrelated pair to the source file's path.
     ///
     /// - Parameter isCurrentFromSource: the current pair was copied from this source file. An older
     ///   pair in that file then means that the operator is undoing a renewal.
     case sync(isCurrentFromSource: Bool)
     case command(isForced: Bool)
-    /// - Parameter hasRecord: if false, an older pair is skipped, because the current pair may be
-    ///   its renewal. `FilePlacement` passes false if no checksum shows which pair was last copied.
+    /// - Parameter hasRecord: if false, a pair that is older than the current pair is skipped,
+    ///   because installing it might undo a renewal. `FilePlacement` passes false if no checksum
+    ///   shows which pair was last copied.
     case setupCommand(hasRecord: Bool)
   }
 

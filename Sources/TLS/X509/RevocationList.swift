@@ -206,8 +206,9 @@ final class RevocationList: @unchecked Sendable {
     defer { unsafe CRYPTO_free(bytes, #fileID, #line) }
     guard count > 0, let method = unsafe method else { return nil }
     var start = unsafe UnsafePointer(bytes)
-    // The caller has locked `decoding`. Another library ignores that lock, so a CRL that it decodes
-    // meanwhile gets `method` too. `isSigned` rejects that CRL, because it has no `RevocationList`.
+    // The caller has locked `decoding`. Other libraries do not take that lock, so a CRL that they
+    // decode meanwhile gets `method` too. Such a CRL has no `RevocationList`, so `isSigned` rejects
+    // it.
     unsafe X509_CRL_set_default_method(method)
     defer { X509_CRL_set_default_method(nil) }
     guard let copy = unsafe d2i_X509_CRL(nil, &start, Int(count)) else { return nil }

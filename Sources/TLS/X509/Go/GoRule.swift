@@ -7,9 +7,9 @@ import COpenSSL
 /// rules to each certificate that the server sends. It applies *path* rules to the leaf and its
 /// issuers, up to and including an *anchor*: a certificate that clients trust.
 ///
-/// A rule must reject only what Go rejects, because a mistaken rejection lets the current
-/// certificate expire. The table covers what real CAs issue, and not every fault that Go finds.
-/// `tls/test_verdict_agrees_with_go.py` compares this table with both commands.
+/// A rule must reject only what Go rejects, because a mistaken rejection blocks a renewal, and the
+/// current certificate then expires. The table covers what real CAs issue, and not every fault that
+/// Go finds. `tls/test_verdict_agrees_with_go.py` compares this table with `vault` and `bao`.
 package enum GoRule: CaseIterable, Sendable {
   case encoding, nameString, negativeSerial, repeatedExtension, malformedExtension
   case largeIdentifier, criticalIdentifier, alternativeName, constraintSyntax, curve, keyEncoding,
