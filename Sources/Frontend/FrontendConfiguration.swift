@@ -39,8 +39,8 @@ package struct FrontendConfiguration: Sendable {
     // Evict without a grace period. Otherwise a few idle connections could fill all slots and block
     // health checks.
     part.limits.timeouts.evictionGrace = .zero
-    // Fill at most half of the slots per iteration. Otherwise newer connections could evict a new
-    // one before the worker has read its request.
+    // Fill at most half of the slots per iteration. Otherwise the worker could evict a connection
+    // that it has just accepted, before reading its request.
     part.limits.budget.accepts = max(1, limits.capacity.reservedConnections / 2)
     // A short time slice is enough, because health checks are not pipelined.
     part.limits.budget.sliceRequests = 4

@@ -47,8 +47,8 @@ package struct FrontendLimits: Sendable {
     package var closeSpread = Timeout(seconds: 5)
     /// How long a stop waits for the first byte on a new connection.
     package var shutdownFirstByte = Timeout(seconds: 1)
-    /// How long a connection must have been idle or stalled before it can be evicted. This protects
-    /// a client that is merely distant, since a round trip takes less time.
+    /// How long a connection must have been idle or stalled before it can be evicted. It is longer
+    /// than a round trip, so that a distant client is not mistaken for a stalled client.
     package var evictionGrace: Duration = .seconds(1)
   }
 
@@ -93,8 +93,8 @@ package struct FrontendLimits: Sendable {
     package var sliceBytes = 128 << 10
     package var sliceReads = 16
     package var sliceRequests = 64
-    /// Against `sliceRequests`, a response counts as one request, plus one for each multiple of
-    /// this size.
+    /// A large response uses up more of `sliceRequests`: it counts as one extra request for each
+    /// multiple of this size.
     package var responseBytesPerRequest = 512
   }
 

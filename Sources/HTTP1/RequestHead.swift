@@ -28,8 +28,8 @@ package struct RequestHead: Equatable, Sendable {
   package func field(
     _ name: StaticString, in bytes: Span<UInt8>, after previous: Range<Int>? = nil
   ) -> Range<Int>? {
-    // Skip to the start of the next line. `endOfFieldValue` finds the line's CRLF, because the
-    // parser has refused all other control bytes at which it stops.
+    // Skip to the start of the next line. `endOfFieldValue` stops at a forbidden control byte, and
+    // in a valid head the first such byte is the CR that ends the line.
     var start = bytes.endOfFieldValue(from: (previous ?? target.range).upperBound) + 2
     while start < headBytes - 2 {
       let colon = bytes.endOfToken(from: start)

@@ -99,7 +99,8 @@ extension OutputSpan<UInt8> {
   /// `responseBytesMax`.
   ///
   /// A debug build then traps, and a release build fills the span to its last byte. The front end
-  /// provides one byte more than declared, so a full span tells it to drop the truncated response.
+  /// makes the span one byte larger than declared, so no valid response fills it. The front end can
+  /// thus recognise a truncated response, and drop it.
   @inline(__always)
   package mutating func append(contentsOf bytes: Span<UInt8>) {
     let free = freeCapacity

@@ -15,8 +15,8 @@ struct Activity {
   /// sends its handshake then, and its session ticket or HTTP/2 SETTINGS may even follow the
   /// client's first request.
   static let setupTime = Duration.seconds(1)
-  /// An HTTP/2 client acknowledges some frames, and the node never responds to that. So if a TLS
-  /// client sends this soon after the node did, the relay still counts as quiet.
+  /// If a TLS client sends this soon after the node did, the relay still counts as quiet. The bytes
+  /// may be just an HTTP/2 acknowledgement, to which the node will not respond.
   static let acknowledgementTime = Duration.milliseconds(250)
 
   let isTLS: Bool

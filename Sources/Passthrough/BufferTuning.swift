@@ -16,7 +16,8 @@ struct BufferTuning {
 
   static let period = Duration.seconds(1)
   /// A flow counts as fast once it moves this many bytes in one `period`. A slower flow needs no
-  /// reservation, because the kernel does not grow its buffers beyond the budget.
+  /// reservation: it moves too little for the kernel to grow its buffers beyond their budgeted
+  /// size.
   static let bulkBytes = 64 << 10
 
   private(set) var mode = Mode.initial

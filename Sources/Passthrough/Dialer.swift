@@ -68,8 +68,8 @@ struct Dialer {
     let last = context.shared.lastGood.withLock { $0 }
     // If discovery has reordered the addresses, start again with the first.
     var lastGood = last?.route == context.routes.route ? last?.address : nil
-    // Do not prefer a loopback address just because it worked last. Over loopback, the node would
-    // treat every client as local.
+    // Do not prefer a loopback address just because it worked last. The node would see every relay
+    // come from a loopback address, and could treat its client as local.
     if lastGood?.isLoopback == true, untried.first?.isLoopback == false { lastGood = nil }
     guard let next = untried.first(where: { $0 == lastGood }) ?? untried.first else {
       let isHeld = wait()

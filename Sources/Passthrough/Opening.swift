@@ -8,9 +8,11 @@ struct Opening {
 
   let isTLS: Bool
   let proxySignature: ProxySignature
-  /// A hash of a TLS connection's first bytes. Each client puts random bytes there, so many
-  /// connections with one hash suggest a single client looping back to this port. Nil for plain
-  /// HTTP, where unrelated clients begin with the same bytes.
+  /// A hash of a TLS connection's first bytes, to detect a node address that leads back to this
+  /// port. Those bytes are partly random, so unrelated connections differ. But a relay forwards
+  /// them unchanged, so all connections in such a loop have the same hash.
+  ///
+  /// Nil for plain HTTP, where unrelated clients begin with the same bytes.
   let fingerprint: Int?
 
   init(_ bytes: Span<UInt8>) {

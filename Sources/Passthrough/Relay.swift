@@ -7,10 +7,6 @@ import Sys
 /// One client's connection, and its connection to the node. A relay does not update the poller or
 /// the timers itself. `RelayLoop` does that, from `interest(of:)` and `deadline`.
 ///
-/// A relay waits as a *duplicate* while too many others with the same first bytes await a response.
-/// That suggests that the node's address loops back to this port. A relay is *retired* when a
-/// failover or a stop ends it.
-///
 /// | phase | waits for | when its deadline passes, the relay |
 /// |---|---|---|
 /// | `proxyHeader` | the load balancer's header | closes |
@@ -20,6 +16,11 @@ import Sys
 /// | `held` | a new route, or the client's hangup | connects again; closes after `--hold` |
 /// | `relaying` | both sides to close, or one to reset | closes, or flushes if it is retired |
 /// | `flushing` | the node's last bytes to reach the client | closes |
+///
+/// A relay is *retired* when a failover or a stop ends it.
+///
+/// A relay is a *duplicate* while too many relays with the same first bytes await a response.
+/// `RelayState.awaitingResponse` explains how that breaks a connection loop.
 final class Relay {
   enum Side {
     case client, node
@@ -191,7 +192,6 @@ final class Relay {
     }
   }
 
-  /// Applies the schedule of the stop, if one has begun.
   func beginStop() {
     guard phase == .relaying, let stop = context.stop else { return }
     retirement.stop = stop
@@ -381,8 +381,9 @@ final class Relay {
     let state = target.flatMap { routes.states[$0.authority] }
     let failover = Failover(
       state: state, hasSuccessor: hasSuccessor, after: retirement.failover, now: context.now)
-    // If the node is unreachable, send TCP keepalives each second. They end the connection to a
-    // dead host, but not to a stopping Vault that is still finishing its requests.
+    // If the node is unreachable, send TCP keepalives each second. A dead host does not answer
+    // them, so the connection ends. The host of a stopping Vault still answers, so Vault can finish
+    // its requests.
     node?.keepalive = state == .unreachable ? .fast : .usual
     guard failover != retirement.failover else { return }
     retirement.failover = failover

@@ -15,8 +15,8 @@ package final class RelayLoop: ConnectionSink {
   private let poller: Poller
   private let acceptor: Acceptor
   private let deadlines: DeadlineQueue
-  /// The relays, indexed by connection slot. A slot is reused only in a later iteration, so no
-  /// event reaches the wrong connection.
+  /// The relays, indexed by connection slot. A closed relay's slot is reused only in a later
+  /// iteration, because this iteration may still have events for the closed relay.
   private var relays: [(relay: Relay, state: RelayCounts.State?)?] = []
   private var freeSlots: [Int] = []
   private var closedSlots: [Int] = []
@@ -98,8 +98,8 @@ package final class RelayLoop: ConnectionSink {
     guard context.stop == nil else { return }
     context.stop = schedule
     // If systemd owns the sockets, stop accepting early: new clients can wait in the backlog for
-    // the next process. Otherwise accept until the stop's last second, because after that new
-    // clients are refused.
+    // the next process. Other sockets close when accepting stops, and the kernel then refuses new
+    // clients. So accept on those sockets until the stop's last second.
     let keepsBacklog = group.sockets.allSatisfy(\.isSocketActivated)
     acceptor.stop(at: keepsBacklog ? schedule.acceptEnd : schedule.lastSecond)
     for slot in relays.indices { with(slot) { $0.beginStop() } }

@@ -91,9 +91,9 @@ final class Streams {
     return nil
   }
 
-  /// Handles the client's FIN, and tries not to send the node a FIN before the node sends one. The
-  /// first sender keeps its port in TIME_WAIT for a minute, so a client that connects for each
-  /// request could otherwise use up this host's ports. The first rule that applies decides:
+  /// Handles the client's FIN, and tries to avoid closing before the node does. The side that sends
+  /// the first FIN keeps its port in TIME_WAIT for a minute. If that were the relay, a client that
+  /// connects for each request could use up this host's ports. The first rule that applies decides:
   ///
   /// 1. If the node has sent last and nothing is in transit, reset the node's connection, which
   ///    leaves no TIME_WAIT. Any rest of the response is lost.

@@ -95,7 +95,8 @@ extension ProxyHeaderParser {
       let value = valueStart..<offset
       switch type {
       case 0x03:  // CRC32C
-        // A second checksum is refused, because each of the two would depend on the other.
+        // Refuse a second checksum. Each covers the whole header, so each would depend on the
+        // other.
         guard value.count == 4, !hasChecksum else { throw .malformedTLV }
         guard header.bigEndian(value) == UInt64(crc32c(header, zeroing: value)) else {
           throw .wrongChecksum

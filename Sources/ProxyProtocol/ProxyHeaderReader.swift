@@ -27,8 +27,9 @@ package struct ProxyHeaderReader {
     switch parsed {
     case .incomplete(let needs):
       // If the socket has more bytes than the peek returned, they have usually just arrived, so
-      // peek again. If the second peek shows nothing new, a TCP urgent byte hides them. Refuse such
-      // a header, because the socket would stay readable and keep the worker in a busy loop.
+      // peek again. If the second peek shows nothing new, it has stopped at a TCP urgent byte.
+      // Refuse such a header, because the socket would stay readable and keep the worker in a busy
+      // loop.
       if socket.unreadBytes > count {
         guard count > seen else { return (peeked, .failed(.notProxyHeader)) }
         return read(socket, pool, parser, seen: count)

@@ -25,8 +25,8 @@ package final class Acceptor {
   /// How long the loop stops accepting when it backs off. This is far less than a client's connect
   /// timeout, but enough to avoid a busy loop.
   private static let backOff: Duration = .milliseconds(100)
-  /// How long the passthrough port waits for an HTTP worker to evict a connection. That frees a
-  /// slot for a relay, because relays also count against the HTTP ports' connection limit.
+  /// How long the passthrough port waits for an HTTP worker to evict a connection. Relays also
+  /// count against the HTTP ports' connection limit, so the eviction frees a slot for a relay.
   private static let evictionTime: Duration = .milliseconds(10)
   /// The port counts as full once no loop has been able to evict a connection for this long.
   private static let fullTime: Duration = .milliseconds(500)
@@ -76,8 +76,8 @@ package final class Acceptor {
     token & tokenMark == 0 ? nil : Int(token & ~tokenMark)
   }
 
-  /// Helps another loop that has no free slot and nothing to evict: this loop evicts one of its own
-  /// connections instead, and accepts waiting clients. Call it after a wakeup.
+  /// Evicts this loop's connections to accept clients for which another loop could free no slot.
+  /// Call it after a wakeup.
   package func relieveSaturation(into sink: any ConnectionSink) {
     for index in modes.indices where group.slots.isSaturated { accept(from: index, into: sink) }
     group.slots.serveEvictionRequest(sink.evict)
@@ -94,7 +94,7 @@ package final class Acceptor {
       guard modes[index] == .polling else { return }
       let hasSlot = slots.tryAcquire()
       if !hasSlot {
-        // Evict only if a connection still waits, since another loop may have accepted it. Check
+        // Evict only if a client is still in the backlog: another loop may have accepted it. Check
         // `isClosed` too, because a listener that is shut down is readable with nothing to accept.
         guard socket.isReadable, !group.shutdown.isClosed else { break }
         let isParentEvicting = slots.requestEvictionByParent()
@@ -107,9 +107,9 @@ package final class Acceptor {
         let hasFreedSlot = slots.tryAcquire()
         guard hasFreedSlot else { return }
       }
-      // A stop measures the backlog once, and then counts that many accepted connections. Read the
-      // flag before accept(2): if another loop measures just afterwards, this connection has
-      // already left the backlog, and must not be counted.
+      // A stop measures the backlog once, and closes the listeners after that many accepts. Read
+      // `hasMeasuredBacklog` before accept(2), because another loop may measure just after the
+      // accept. That measurement leaves this connection out, so the connection must not count.
       let isInMeasuredBacklog = group.shutdown.hasMeasuredBacklog
       switch socket.accept() {
       case .connection(let accepted, let address):
@@ -251,8 +251,8 @@ package final class Acceptor {
       if case .paused = modes[index] { resume(index, now: sink.now) }
       accept(from: index, count: .max, into: sink)
     }
-    // Keep accepting until the listeners may close. At the connection limit, the backlog waits for
-    // free slots, and this loop can refill one as soon as its own connection closes.
+    // If the listeners may not close yet, keep accepting and check again later. At the connection
+    // limit, clients in the backlog can be accepted only as open connections close.
     guard isForced || shutdown.mayClose(backlog: backlog) else {
       stopTime = sink.now + Self.backOff
       return

@@ -5,8 +5,8 @@ package import Sys
 ///
 /// Known limit: held clients are all released at once, because the redirector cannot know a
 /// leader's capacity. With PostgreSQL storage, that burst can exhaust the database's connections,
-/// so that the new leader seals itself. Lowering Vault's `max_parallel` prevents that. A plain load
-/// balancer has the same problem, at twice the load.
+/// so that the new leader seals itself. Lowering Vault's `max_parallel` prevents that. Behind a
+/// plain load balancer, the leader seals itself too, but only at twice the load.
 package struct Hold {
   /// When the client was first held; nil if it never was.
   package private(set) var since: MonotonicTime?

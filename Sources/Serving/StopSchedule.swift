@@ -15,8 +15,9 @@ package struct StopSchedule: Equatable, Sendable {
   /// closes a relay whose node has responded. The HTTP ports begin to stop by then, even if relays
   /// remain.
   package let lastSecond: MonotonicTime
-  /// Just before `deadline`. From this time, a short silence closes a relay even if its node has
-  /// not responded, so that the deadline force-closes only requests in flight.
+  /// Just before `deadline`. From this time, a short silence closes a quiet relay even if its node
+  /// has not responded. Otherwise the deadline would force-close that relay, and count it as a
+  /// request in flight.
   package let quietEnd: MonotonicTime
   /// When the remaining connections are force-closed.
   package let deadline: MonotonicTime

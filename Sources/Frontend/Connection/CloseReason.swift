@@ -62,8 +62,7 @@ package enum CloseReason: String, Sendable, CaseIterable {
   }
 
   /// The failure that the listener counts if a connection ends for this reason before its first
-  /// response; nil if this reason is no failure. If `PeerInfo.failure` is set, that is counted
-  /// instead.
+  /// response; nil if this reason is no failure. `PeerInfo.failure` takes precedence.
   var outcome: Outcome? {
     switch self {
     case .proxyHeader: .missingProxyHeader

@@ -21,9 +21,8 @@ struct Closer {
 
   /// Closes at once. Sends close_notify if the kernel takes it, and does not wait for a reply.
   func immediately(_ reason: CloseReason) -> Step {
-    // Reset an evicted connection if the kernel still has responses to send. Check that before
-    // sending close_notify, which could itself stay in the kernel's queue and look like an unsent
-    // response.
+    // If an evicted connection still has responses in the kernel's queue, make its close a reset.
+    // Check the queue before sending close_notify, which could stay there and look like a response.
     if reason == .evicted, !transport.isKernelQueueEmpty { transport.limitOrphan(to: .zero) }
     transport.queueCloseNotify()
     _ = transport.send()

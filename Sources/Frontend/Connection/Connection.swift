@@ -21,8 +21,9 @@ import Sys
 /// In any phase, the connection reads nothing while it has unsent bytes. The timeout keeps running
 /// meanwhile.
 final class Connection {
-  /// A phase that times out gets this much more time, once, if the client is still active: the
-  /// worker has not yet handled its input, or the client is still reading a response.
+  /// If a phase times out while the client is still active, the phase gets this much more time,
+  /// once. Active means that the client is still reading a response, or has sent input that the
+  /// worker has not yet handled.
   private static let extraTime: Duration = .seconds(1)
 
   let slot: Int
@@ -104,8 +105,8 @@ final class Connection {
   /// count as stalled.
   var hasPendingInput: Bool {
     switch phase {
-    // A lingering connection only discards its input. If that counted, a client could avoid
-    // eviction by sending without end.
+    // A lingering connection only discards its input. If that input counted as pending, a client
+    // could avoid eviction by sending without end.
     case .lingering: false
     case .handshaking, .readingHead:
       isInRunQueue || transport.unsentBytes == 0 && transport.checkReadable()
@@ -121,8 +122,8 @@ final class Connection {
     case .handshakeQueued, .readingHead(.begun), .holding, .writingResponse, .discardingBody: true
     // The server does not know where a refused request ends, so the client may still be sending it.
     case .lingering(.badRequest, _), .lingering(.clientCertificate, _): true
-    // An unfinished body is in flight too: many clients read the response only after they have sent
-    // the whole body.
+    // A request with an unfinished body is still in flight: many clients read the response only
+    // after they have sent the whole body.
     case .lingering: !exchange.isBodyFinished || !transport.hasSentEverything
     }
   }
@@ -217,7 +218,7 @@ final class Connection {
     run(Step(phase: closer.gracefully(.drained).phase, action: .yield))
   }
 
-  /// Closes the connection, because the shutdown timeout is over.
+  /// Called when the shutdown timeout is over.
   func forceClose() {
     retryHeldRequest(mayHold: false)
     // The worker may not have read the last requests yet. Read them, so that they are served or

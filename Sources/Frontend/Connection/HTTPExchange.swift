@@ -93,8 +93,8 @@ struct HTTPExchange {
   }
 
   /// The state of the next request head after a read has found no more bytes. A connection becomes
-  /// idle only here. Otherwise it could be evicted as idle while a request waits unread in the
-  /// kernel.
+  /// idle only here. If it became idle right after a response, it could be evicted while its next
+  /// request waits unread in the kernel.
   private func progressAfterRead(
     _ before: ConnectionPhase.HeadProgress
   ) -> ConnectionPhase.HeadProgress {
@@ -195,9 +195,9 @@ struct HTTPExchange {
     guard head.keepsAlive, !head.expectsContinue, !isBodyTooLarge(head) else { return false }
     let requestsMax = context.limits.capacity.requestsPerConnection
     if requestsMax > 0, requests + 1 >= requestsMax { return false }
-    // Close after an expired hold, so that the client's retry can reach another redirector, which
-    // may know the active node. Known limit: a Classic ELB serves nobody while all redirectors are
-    // unhealthy, so the client then cannot reconnect.
+    // Close after an expired hold. The client's retry then needs a new connection, which the load
+    // balancer may send to a redirector that knows the active node. Known limit: a Classic ELB
+    // serves nobody while all redirectors are unhealthy, so the client then cannot reconnect.
     if hasHoldExpired { return hasMore(after: head) }
     guard context.drain.closesConnections, !hasMore(after: head) else { return true }
     return !context.drain.closesAfterResponse(
@@ -294,8 +294,8 @@ struct HTTPExchange {
       context.buffers.faults.report("a held request is incomplete")
       return .close(.internalError)
     }
-    // Update `isReadable`, because no event reports input during a hold. Otherwise the response
-    // could close the connection with unread input, which would send a reset.
+    // Update `isReadable`, because no event reports input during a hold. With a stale value,
+    // `afterResponse` could close without lingering, and the unread input would cause a reset.
     _ = transport.checkReadable()
     return respond(to: head, heldSince: since, mayHold: mayHold, followsBatch: false)
   }

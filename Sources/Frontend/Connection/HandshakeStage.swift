@@ -13,7 +13,7 @@ struct HandshakeStage {
 
   /// The client has shut down its sending side.
   var hasPeerFinished = false
-  /// Whether the connection, and its unfinished handshake, count against the per-client limits.
+  /// Whether the connection counts against `connectionsPerClient`.
   private(set) var isConnectionCounted = false
   private(set) var isHandshakeCounted = false
   /// When the connection was accepted or, if it has a PROXY header, when that was read.

@@ -1,27 +1,26 @@
 import Serving
 import Sys
 
-/// Decides when a worker closes each connection during a drain, a quick restart and a stop.
+/// Decides when a worker closes each connection as the redirector drains, restarts or shuts down.
 ///
-/// A client whose connection is closed reconnects at once, often to this redirector. If every
-/// response closed its connection, every request would cost a TLS handshake. So closes are *paced*:
-/// spaced out so that the new handshakes take half of the worker's time.
+/// In a drain, and just before a quick restart, some responses carry `Connection: close`, so that
+/// the client sends no further request on that connection. The client reconnects at once, often to
+/// this redirector. If every response closed its connection, every request would cost a TLS
+/// handshake. So closes are *paced*: spaced out so that handshakes take half of the worker's time.
 ///
-/// - In a drain, responses carry `Connection: close` at that pace.
-/// - Before a quick restart they do too, so that a client with a pool does not send its next
-///   request into a closed connection. This delays the restart, and costs busy clients handshakes.
-/// - In a *stop*, which is part of every shutdown and quick restart, the *schedule* gives each open
-///   connection a time to close. Closing an idle connection can race with a new request.
+/// A shutdown or a quick restart ends with a *stop*, in which the worker closes all remaining
+/// connections at the times in `schedule`.
 ///
 /// Known limits of a quick restart:
+/// - The paced closes delay the restart, and cost busy clients handshakes.
 /// - The health port is closed between the two processes, so one health check can fail.
-/// - A client that stalls in its request delays this process's exit. New clients can then wait in
-///   the kernel's backlog for ten seconds.
+/// - The next process cannot start until this process exits. So a client that stalls in its request
+///   can keep new clients waiting in the kernel's backlog for ten seconds.
 final class DrainController {
   /// How far closes may run ahead of `pace`, so that the first few connections close at once.
   private static let burst: Duration = .milliseconds(100)
-  /// Replaces `burst` in a quick restart, so that more connections end with a response. Any others
-  /// are soon closed while idle, which can lose a request.
+  /// Replaces `burst` in a quick restart, so that more connections end with `Connection: close`.
+  /// Otherwise the stop would close them while they are idle, which can race with a new request.
   private static let restartBurst: Duration = .seconds(1)
   /// The CPU time that a new connection costs in addition to `handshakeCost`.
   private static let connectionCost: Duration = .microseconds(250)
@@ -41,10 +40,11 @@ final class DrainController {
   private let hasTLS: Bool
   /// The moving average of a full handshake's duration; nil until one is measured.
   private var handshakeCost: Duration?
-  /// When the paced closes so far would have ended, had each taken `pace`. No further paced close
-  /// is allowed while this time is more than `burst` (or `restartBurst`) in the future.
+  /// Each paced close moves this time forward by `pace`. No further paced close is allowed while
+  /// this time is more than `burst` (or `restartBurst`) in the future.
   private var pacedUntil = MonotonicTime.zero
-  /// During a stop: when each connection that was open at its start is closed, by token.
+  /// During a stop, the time to close each connection, by token. Connections accepted after the
+  /// stop began are not listed.
   private var schedule: [UInt64: MonotonicTime] = [:]
   /// A response may close its connection this long before the scheduled time. That is safer than
   /// closing an idle connection, which can race with a new request (RFC 9112 §9.5).
@@ -92,8 +92,9 @@ final class DrainController {
   func beginStop(idle: [UInt64], all: [UInt64], now: MonotonicTime, deadline: MonotonicTime) {
     isStopping = true
     let remaining = max(.zero, deadline - now)
-    // The schedule may take half of the remaining time, and connections accepted meanwhile close up
-    // to `lead` later. Limit `lead` to a quarter, so that they close well before the deadline.
+    // Limit `lead` to a quarter of the remaining time, so that all closes come well before the
+    // deadline. The schedule may take half of that time, and newly accepted connections close up to
+    // `lead` after the schedule ends.
     lead = min(lead, remaining / 4)
     holdsEnd = now + max(remaining / 2, remaining - .nanoseconds(timeouts.body.nanoseconds))
     let spread = min(.nanoseconds(timeouts.closeSpread.nanoseconds), remaining / 2)
@@ -120,9 +121,9 @@ final class DrainController {
     schedule[token] ?? max(scheduleEnd, state.schedulesEnd + min(lead, Self.lastResponseTime))
   }
 
-  /// When a quick restart gives up on a handshake whose timeout counts from `since`. That client
-  /// has sent no request yet. The handshake stays open while any worker still accepts, because
-  /// until then it does not delay the next process.
+  /// When a quick restart closes an unfinished handshake whose timeout counts from `since`. The
+  /// client has sent no request yet, so none is lost. The handshake stays open while any worker
+  /// still accepts, because this process could not exit before then anyway.
   func handshakeEnd(waitingSince since: MonotonicTime) -> MonotonicTime {
     max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }

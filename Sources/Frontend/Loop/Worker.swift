@@ -116,9 +116,9 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Takes up to `resumedConnections` open connections from the run queue. The tokens of closed
-  /// connections do not count towards that limit, because they could otherwise fill the queue
-  /// faster than it is emptied.
+  /// Takes up to `resumedConnections` open connections from the run queue, and drops the tokens of
+  /// closed connections on the way. If dropped tokens counted towards the limit, the queue could
+  /// fill faster than it is emptied.
   private func dequeueRunnable() -> [UInt64] {
     var taken = [UInt64]()
     var passed = 0
@@ -136,9 +136,9 @@ final class Worker: ConnectionSink {
     }
   }
 
-  /// Ends this connection's hold if half-closed connections take more than a quarter of this
-  /// worker's share of the hold limit. Most half-closed clients have disconnected, so they must not
-  /// crowd out the others. A few still wait for a response, so some are held.
+  /// Limits the holds of half-closed connections to a quarter of this worker's share of
+  /// `--hold-max`, and ends this connection's hold if there are more. Most half-closed clients have
+  /// disconnected, and must not crowd out other clients. But a few still wait for a response.
   private func limitHalfClosedHolds(_ token: UInt64) {
     let capacity = context.capacity
     guard connections.count(.heldHalfClosed) > capacity.share(of: capacity.holds.limit / 4) else {

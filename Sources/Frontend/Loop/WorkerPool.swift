@@ -47,7 +47,6 @@ package final class WorkerPool: Server {
     return parts.flatMap(\.counts).families(listeners: parts.map(\.name), log: log) + [open]
   }
 
-  /// Reports the traffic of the public listeners, without the admin and health ports.
   package func report(into traffic: inout Traffic) { publicWorkers.counts.add(to: &traffic) }
 }
 

@@ -9,7 +9,6 @@ extension Counters where Label: CaseIterable {
 }
 
 extension [FrontendCounts] {
-  /// Adds these workers' counts to `traffic`, for the status page.
   func add(to traffic: inout Traffic) {
     for counts in self {
       traffic.connections += Int(counts.gauges[.connections])

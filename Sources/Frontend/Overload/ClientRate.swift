@@ -17,8 +17,9 @@ enum ClientClass {
 /// Clients are hashed into a fixed table, so that memory does not depend on their number. `Hasher`
 /// is seeded for each process, so an attacker cannot choose to share another client's bucket.
 ///
-/// Known limit: any client can get a health checker's priority by fetching the health path. So a
-/// load balancer should check `--health-listen` instead of a client port.
+/// Known limit: any client can get a health checker's priority by fetching the health path, and so
+/// delay real health checks. A load balancer should check `--health-listen`, which has its own
+/// thread.
 final class ClientRate: Sendable {
   /// A light client opens at most two connections a second, after a burst of four.
   private static let interval: Duration = .milliseconds(500)
