@@ -3,15 +3,15 @@ import Sys
 /// Decides when to trim, that is, to make malloc return free memory to the system. A trim is due
 /// when the number of connections has fallen by a quarter, or the process has grown by a quarter.
 ///
-/// Without trims, each worker's malloc arena stays at its peak size. That adds up, because each
-/// worker may at some time have had all the connections.
+/// Without trims, each worker's malloc arena stays at its peak size. Each worker may at some time
+/// have had all the connections, so every arena can end up large enough for all of them.
 struct MemoryTrim {
   /// The smallest fall in connections, and the smallest growth in bytes, that cause a trim. Smaller
   /// changes leave too little memory to return.
   ///
-  /// `connectionsMin` handshakes must need less memory than `growthMin`. That limits what malloc
-  /// keeps after a burst, because almost `connectionsMin` connections can close after the last trim
-  /// without causing another.
+  /// After a burst's last trim, almost `connectionsMin` connections can close without causing
+  /// another trim, and malloc keeps their memory. To keep that amount small, `connectionsMin`
+  /// handshakes must need less memory than `growthMin`.
   private static let connectionsMin = 64
   private static let growthMin: UInt64 = 8 << 20
 

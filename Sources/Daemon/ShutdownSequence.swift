@@ -14,8 +14,8 @@ import Sys
 /// `preparingRestart` and `finishingRelays` are skipped if they have nothing to do.
 ///
 /// `preparingRestart` is a separate stage, because it can still turn into a drain, and `restarting`
-/// cannot. The process drains if a failover is under way when the preparation ends, because a
-/// restart would give held requests 503, and forget a pause.
+/// cannot. If a failover is under way when the preparation ends, the process drains. A restart
+/// would give held requests 503, and the next process would not know of a pause.
 ///
 /// Known limit: a host with a passthrough port always drains, because relays are not handed to the
 /// next process. Handing them over through systemd's descriptor store would allow a restart in
@@ -23,9 +23,10 @@ import Sys
 /// settings that admitted it.
 struct ShutdownSequence {
   /// For this long before a quick restart, each response closes its connection. So any idle
-  /// connection that the restart closes has been idle for at least this long. Apache HttpClient
-  /// then notices the close, because it tests a connection before reuse after two idle seconds.
-  /// Without that test, a POST would fail and not be repeated.
+  /// connection that the restart closes has been idle for at least this long.
+  ///
+  /// Apache HttpClient needs that: it tests a connection before reuse only after two idle seconds.
+  /// Without the test, it would send a POST on the closed connection, and not repeat the POST.
   static let preparationTime = Duration.seconds(3)
 
   let drainDelay: Duration

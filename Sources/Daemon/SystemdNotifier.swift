@@ -14,8 +14,8 @@ final class SystemdNotifier {
   private let manager: ServiceManager
   private let log: Log
   private var hasFailed = false
-  /// Messages such as `READY=1` that could not be sent yet, and are retried. If one were lost,
-  /// systemd could kill a process that is serving clients.
+  /// Messages that could not be sent yet, and are retried. If `READY=1` were lost, systemd could
+  /// time out and kill a process that is serving clients.
   private var pending: [[String]] = []
   private var isStopping = false
   /// The last status, without the number of connections.

@@ -34,9 +34,9 @@ package struct NodeCertificate: Hashable, Sendable {
 
   package var lifetimeSeconds: Int64 { notAfter - notBefore }
 
-  /// How urgent the expiry is. The thresholds are late, because Vault Agent may renew a certificate
-  /// as late as at 95 % of its lifetime. The alert `VaultRedirectorNodeCertificateExpires` has the
-  /// same thresholds.
+  /// How urgent the expiry is. Vault Agent may renew a certificate as late as at 95 % of its
+  /// lifetime, so earlier thresholds would cause false alarms. The alert
+  /// `VaultRedirectorNodeCertificateExpires` has the same thresholds.
   package func stage(at now: Int64) -> Stage {
     let left = notAfter - now
     if left <= min(lifetimeSeconds / 100, 7 * 86_400) { return .critical }

@@ -1,6 +1,6 @@
 package import Sys
 
-/// Whether load balancers should send clients here, and the snapshot on which that is based.
+/// Decides, from one snapshot, whether load balancers should send clients here.
 package struct Readiness: Sendable {
   /// Appears in systemd's status text while there is no target. The setup command looks for these
   /// words, even in the status of an older release that it replaces.
@@ -12,9 +12,9 @@ package struct Readiness: Sendable {
   /// The time from which ages are measured.
   package let now: Moment
   /// The active node was lost less than `RedirectSettings.healthGrace` ago. Health checks pass
-  /// meanwhile. If they failed, a load balancer would drop all redirectors and prolong an
-  /// election's outage. False if the target expired under `--stale-limit`, since that is no
-  /// election.
+  /// meanwhile. Otherwise an election would make a load balancer drop all redirectors, and the
+  /// outage would last until it readmits one. False if the target expired under `--stale-limit`,
+  /// since that is no election.
   package let isInGrace: Bool
   /// The published state was not confirmed within `RedirectSettings.healthStale`: the member source
   /// or the active node is unreachable. Health checks then fail, since the target may have died.
@@ -39,9 +39,10 @@ package struct Readiness: Sendable {
     }
     let status = snapshot.status
     if settings.healthStale > .zero, let last = status.lastKnown?.monotonic {
-      // A working Consul may respond rarely, so an old confirmation alone is not stale. It is stale
-      // if discovery is failing too, or if a newer response has not confirmed the target. Without a
-      // target, a newer response counts as confirming that no node is active.
+      // A working Consul may respond rarely, because a blocking query waits for a change. So an old
+      // confirmation makes the state stale only in two cases:
+      // - Discovery is failing.
+      // - There is a target, and a newer response has not confirmed it.
       let lastResponse = status.lastSuccess?.monotonic ?? last
       let isUnconfirmed = snapshot.node != nil && lastResponse > last
       isStale =

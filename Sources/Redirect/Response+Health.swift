@@ -6,9 +6,7 @@ extension Response {
   /// vault-redirector 0.2.0, and the age of the information. Any client can read this response, so
   /// it omits the other nodes and the errors, which the admin port shows.
   ///
-  /// The status is 200 if the active node is known, or was lost for less than
-  /// `RedirectSettings.healthGrace`, and this state was confirmed within `healthStale`. Otherwise,
-  /// and while the process stops or drains, it is 503.
+  /// The status is 200 if `readiness.isReady`, and otherwise 503.
   static func health(_ readiness: Readiness, settings: RedirectSettings) -> Response {
     let snapshot = readiness.snapshot
     let status = snapshot.status

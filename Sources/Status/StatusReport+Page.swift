@@ -219,7 +219,8 @@ extension StatusReport {
         }
       let share = max(0, one.end - now.epochSeconds) * 100 / max(1, one.lifetimeSeconds)
       let severity = one.severity(at: now)
-      // The meter is green from `high` on, and red below `low`.
+      // The meter is green from `high` on, and red below `low`. Setting each to 0 or 100 makes the
+      // colour depend on the severity instead of the meter's value.
       let low = severity == .alarm ? 100 : 0
       let high = severity == .fine ? 0 : 100
       let badge: HTML = severity == .fine ? "" : "<strong>\(severity.name)</strong> "

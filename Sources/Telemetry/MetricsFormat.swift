@@ -54,9 +54,9 @@ package enum MetricsFormat: Sendable {
     guard self == .openMetrics else {
       return "# HELP \(name) \(escaped(family.help))\n# TYPE \(name) \(family.kind.rawValue)\n"
     }
-    // OpenMetrics drops `_total` from a counter's family name, which can collide with another
-    // family. Renaming the counter would make the two formats differ. So keep its full name, and
-    // declare its type as `unknown`.
+    // OpenMetrics drops `_total` from a counter's family name. If another family has that shorter
+    // name, keep `_total`, and declare the type as `unknown` instead of `counter`. Renaming the
+    // counter would give it different names in the two formats.
     if family.kind == .counter, collides {
       return "# TYPE \(name) unknown\n# HELP \(name) \(escaped(family.help, quote: true))\n"
     }

@@ -160,8 +160,9 @@ final class TLSReloader: @unchecked Sendable {
           wakeup.clear()
         } else {
           directoryWatch?.clear()
-          // If the last poll found the files still changing, wait for the scheduled poll. An
-          // immediate poll could see no further change, and would load a half-finished replacement.
+          // The files are loaded once two polls in a row find them the same. So while they are
+          // changing, wait for the scheduled poll. Two polls in quick succession could both see the
+          // same half-finished replacement, and load it.
           if watch?.isSettling == false { nextPoll = .now() }
         }
       }
@@ -240,7 +241,7 @@ final class TLSReloader: @unchecked Sendable {
   }
 
   /// Publishes the warnings for the admin listener, and logs them. Each is logged once, and again
-  /// after a reload. While the log is off, logging waits for the first check after it is turned on.
+  /// after a reload. If the log is off, they are logged by the first call that finds it on.
   private func warn() {
     // Warnings and rejections change even without a reload, as certificates become valid and
     // expire.
@@ -287,8 +288,8 @@ final class TLSReloader: @unchecked Sendable {
     loggedOutboundFaults = faults
   }
 
-  /// Warns if the ticket key file is old. Anybody who obtains one of its keys can decrypt the
-  /// sessions that were resumed with that key.
+  /// Warns if the ticket key file is old. A stolen key decrypts the sessions that were resumed with
+  /// it, so the longer a key is used, the more sessions it exposes.
   private func logStaleTicketKeys() {
     let oldest = WallClock.now() - Self.ticketKeyAgeSecondsMax
     let stale = watch?.ticketKeysModified.flatMap { $0 < oldest ? $0 : nil }

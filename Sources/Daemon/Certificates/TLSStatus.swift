@@ -34,8 +34,9 @@ struct TLSStatus: Sendable {
   var outboundFaults: [FileFault] = [] { didSet { noteFileProblems() } }
   /// Whether the `credentials` thread, which reads the TLS files, hangs.
   var isStuck = false { didSet { noteFileProblems() } }
-  /// Whether `fileProblems` has ever had an entry. `tls_reload_consecutive_failures` then stays in
-  /// the metrics, so that it returns to 0 instead of vanishing.
+  /// Whether `fileProblems` has ever had an entry. Without a TLS listener, the metrics omit
+  /// `tls_reload_consecutive_failures` until the first problem. This flag keeps the metric
+  /// afterwards, so that it returns to 0 instead of vanishing.
   private(set) var hasHadFileProblems = false
   private(set) var successes = 0
   private(set) var failures = 0
@@ -62,9 +63,9 @@ struct TLSStatus: Sendable {
     if !fileProblems.isEmpty { hasHadFileProblems = true }
   }
 
-  /// - Parameter isRequested: whether SIGHUP caused the reload. Such a reload also counts in
-  ///   `failures` while the refusals file lists a source file, because the signal's sender expected
-  ///   that source file to be served.
+  /// - Parameter isRequested: whether SIGHUP caused the reload. If the refusals file lists a source
+  ///   file, a requested reload counts in `failures` even if all files loaded. The signal's sender
+  ///   expected the rejected file to be served.
   mutating func countReload(failed: Bool, isRequested: Bool = false) {
     consecutiveFailures = failed ? consecutiveFailures + 1 : 0
     if failed || (isRequested && rejectedSources ?? 0 > 0) {

@@ -93,7 +93,8 @@ struct TicketKeyRotation {
           --ticket-key-state: \(error): fix this, or clients make full handshakes after a restart
           """)
       }
-      // Do not remember the error while the log is off, so that the next attempt logs it again.
+      // If the log is off, the warning above was discarded. Forget the error then, so that the next
+      // attempt warns again.
       writeError = logWriter.isEnabled ? error : nil
     }
     loadError = nil

@@ -10,8 +10,8 @@ package struct Pause: Sendable {
     case noActiveNode
   }
 
-  /// The longest pause. A limit is needed because a step-down can succeed and still leave the node
-  /// active.
+  /// The longest pause. A pause normally ends when the active node changes, but even a successful
+  /// step-down can leave the same node active.
   static let timeMax = Duration.seconds(5)
 
   private var startedAt: MonotonicTime?

@@ -8,13 +8,6 @@ import Glibc
 ///   from the worker's pool. No other connection uses that block meanwhile.
 /// - When the slice ends, any bytes left in the block move to an allocation of their size, plus 2
 ///   KiB for a receive buffer.
-///
-/// Release builds lack Swift's exclusivity checks. So `isBorrowed` checks that the bytes are not
-/// moved or freed while a closure uses them.
-///
-/// Functions that take a closure are `@inlinable`, so that other modules can specialize them.
-/// Inlinable code cannot see private properties, so the `begin…` and `end…` functions access those
-/// properties for it.
 @safe @usableFromInline
 package final class ByteBuffer {
   private let pool: BufferPool
@@ -31,6 +24,8 @@ package final class ByteBuffer {
   /// it.
   private var end: Int32 = 0
   private var isLent = false
+  /// Whether a closure is using the bytes, which must not be moved or freed meanwhile. The buffer
+  /// checks this itself, because release builds lack Swift's exclusivity checks.
   private var isBorrowed = false
 
   /// - Parameters:
@@ -55,6 +50,8 @@ package final class ByteBuffer {
   @inline(__always)
   package var isEmpty: Bool { end == start }
 
+  // Functions that take a closure are `@inlinable`, so that other modules can specialize them.
+  // Inlinable code cannot see private properties, so it calls the `begin…` and `end…` functions.
   @inlinable @inline(__always)
   package func withBytes<Result>(_ body: (Span<UInt8>) -> Result) -> Result {
     let (bytes, wasBorrowed) = unsafe beginReading()

@@ -5,8 +5,8 @@
 /// grown to the largest slot. A deadline fires in the tick after it is due: up to
 /// `tickMilliseconds` late, never early.
 package final class DeadlineQueue {
-  /// The wheel's resolution. It is fine enough, because the flags for connection timeouts default
-  /// to 1 s or more, and accept no less than 50 ms.
+  /// The wheel's resolution. It is precise enough, because the flags for connection timeouts
+  /// default to 1 s or more, and accept no less than 50 ms.
   package static let tickMilliseconds: Int64 = 32
   private static let bucketCount = 1024
   private static let nothing: Int32 = -1

@@ -12,8 +12,8 @@ package struct FileDescriptor: ~Copyable, Sendable {
   }
 
   deinit {
-    // close(2) on Linux frees the descriptor whatever it returns. A second call could close a
-    // descriptor that another thread has opened since.
+    // Do not retry after an error. Linux has freed the descriptor anyway, and another thread may
+    // have reused its number.
     _ = close(rawValue)
   }
 

@@ -7,15 +7,15 @@ import Synchronization
 ///
 /// A directory is *shared* if a user other than root may write it. That user can replace any entry
 /// with a link at any moment, and can rename root's own links. So below a shared directory in the
-/// tree, root opens one name at a time, without following links. If root meets a link, it starts
-/// again with only the rights of the service's group. The kernel then denies what that group cannot
-/// read.
+/// tree, root opens one name at a time, without following links. If a name is a link, root opens
+/// the whole path again with only the rights of the service's group. The kernel then denies what
+/// that group cannot read.
 ///
 /// Known limits:
 /// - Against hard links, this relies on `fs.protected_hardlinks=1`, the default of Debian and RHEL.
-/// - If the user is in the service's group, the user can read any file in the shared directory,
-///   whatever its mode. The user gives the file the installed key's name. When root next replaces
-///   the key, it makes a backup, which that group can normally read.
+/// - A member of the service's group who may write the shared directory can read any file in it,
+///   whatever the file's mode. The member renames the file to the installed key's name. At the next
+///   key replacement, root backs the file up, and the group can normally read that backup.
 package struct LinkGuard: Sendable {
   package typealias Failure = FileContents.Failure
 
@@ -154,8 +154,9 @@ package struct LinkGuard: Sendable {
 extension stat {
   fileprivate var isLink: Bool { st_mode & S_IFMT == S_IFLNK }
 
-  /// Whether this is a directory that a user other than root may write. This covers ACLs too,
-  /// because the group's bits limit what any named user or group may do (acl(5)).
+  /// Whether this is a directory that a user other than root may write. ACLs need no separate
+  /// check: if an ACL lets a named user or group write, the mode has the group's write bit
+  /// (acl(5)).
   fileprivate var isSharedDirectory: Bool {
     st_mode & S_IFMT == S_IFDIR && (st_uid != 0 || st_mode & (S_IWGRP | S_IWOTH) != 0)
   }

@@ -30,8 +30,8 @@ package struct PathWriters {
 
   init() {}
 
-  /// Records who may write a directory on the path. This covers ACLs too, because the group's bits
-  /// limit what any named user or group may do (acl(5)).
+  /// Records who may write a directory on the path. ACLs need no separate check: if an ACL lets a
+  /// named user or group write, the mode has the group's write bit (acl(5)).
   mutating func enter(directory: String, owner: UInt32, mode: UInt32) {
     if owner != 0 { owners.insert(owner) }
     if mode & S_IWGRP != 0 { hasGroup = true }

@@ -68,8 +68,8 @@ private func remedy(
 
   let grant = groupGrant(for: path, status, permission, identity)
   if grant.commands.isEmpty { return otherCauses }
-  // If a user namespace hides the file's group, that group may already be the service's, and have
-  // the permission. The grant would then not help, so mention the other causes too.
+  // If a user namespace hides the file's group, the file may already belong to the service's group.
+  // If the group's mode bits suffice too, `grant` may not help, so add the other causes.
   let mayBeGranted = missing & S_IRWXG == 0 && !Accounts.groups.isMapped(status.st_gid)
   return mayBeGranted ? "\(grant.text); if that does not help, \(otherCauses)" : grant.text
 }
@@ -104,10 +104,10 @@ private func groupGrant(
   return Grant(commands: ["chgrp \(group) \(file)"] + chmod, note: groupNote(identity))
 }
 
-/// Advice for a file below a directory that this process cannot enter. If that directory is
-/// /etc/vault-redirector, the remedy is to grant access. Otherwise it is to copy the file to
-/// /etc/vault-redirector, because granting access would expose the closed directory's other files,
-/// and ProtectHome= could still hide that directory.
+/// Advice for a file below a directory that this process cannot enter:
+/// - For /etc/vault-redirector, grant access to the directory.
+/// - For any other directory, copy the file to /etc/vault-redirector. Granting access would expose
+///   the directory's other files, and ProtectHome= could still hide the directory.
 private func closedDirectoryAdvice(for path: String, _ identity: ProcessIdentity) -> String {
   let target = linkTarget(of: path)
   let closed = closedDirectory(above: target ?? path)

@@ -2,8 +2,8 @@ import CLinux
 import Glibc
 
 /// The most memory that this process may use, and what sets that limit. It is the lowest of the
-/// machine's memory, the cgroup limits, and the room left under RLIMIT_AS and RLIMIT_DATA. Those
-/// two also count memory that is mapped but never touched, so existing mappings are subtracted.
+/// machine's memory, the cgroup limits, RLIMIT_AS and RLIMIT_DATA. The two resource limits count
+/// even mapped memory that is never touched, so the existing mappings are subtracted from them.
 package struct MemoryLimit: Equatable, Sendable {
   package let bytes: UInt64
   /// What sets the limit: `the machine's memory`, a file of a control group, or the name of a

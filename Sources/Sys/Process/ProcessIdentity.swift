@@ -66,8 +66,8 @@ struct ProcessIdentity: CustomStringConvertible {
     }
     if let packaged { return packaged }
     if hasHiddenGroups { return "GROUP" }
-    // Prefer a group that is in /etc/group. With DynamicUser=, the user's own group is not, and its
-    // ID can change, which would undo the advised fix.
+    // Prefer a group that is in /etc/group. With DynamicUser=, the user's own group is not listed
+    // there, and its ID can change. A file given to the old ID would become unreadable again.
     return groupIDs.compactMap(groups.name).first ?? "\(getegid())"
   }
 

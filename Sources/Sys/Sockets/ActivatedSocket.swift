@@ -34,8 +34,8 @@ package struct ActivatedSocket: Sendable {
     for variable in variables { _ = unsafe unsetenv(variable) }
     let names = (environment["LISTEN_FDNAMES"] ?? "").split(
       separator: ":", omittingEmptySubsequences: false)
-    // A wrong LISTEN_FDS may be huge. So end the list with the first descriptor that is not open,
-    // which is enough for the caller to report the error.
+    // A wrong LISTEN_FDS may be huge. So make the first closed descriptor the list's last entry.
+    // That entry is enough for the caller to report the error.
     let last = (0..<count).first { fcntl(firstDescriptor + $0, F_GETFD) < 0 } ?? count - 1
     return (0...last).map { index in
       ActivatedSocket(

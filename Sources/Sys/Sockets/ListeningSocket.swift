@@ -126,8 +126,9 @@ package final class ListeningSocket: Sendable {
   /// any thread.
   package func stop() {
     if isSocketActivated { return }
-    // Remove the file before the shutdown. Afterwards the file looks stale, so another process may
-    // replace it with its own, and `remove` could delete that new file in a race.
+    // Remove the socket's file before shutdown(2). After that call the file looks stale, so another
+    // process may bind a new socket at this path. `remove` could then race with that process, and
+    // delete the new socket's file.
     file?.remove()
     // This cannot fail on a listening socket. The descriptor stays open until its owner releases
     // it, because it may still be in a poller.

@@ -93,8 +93,8 @@ extension StreamSocket {
     try? setOption(fileDescriptor, Int32(IPPROTO_TCP), TCP_NOTSENT_LOWAT, Self.bulkBytes)
   }
 
-  /// Stops the receive buffer from growing, but never shrinks it: the peer may fill the advertised
-  /// window, and the kernel would drop what no longer fits.
+  /// Stops the receive buffer from growing, but never shrinks it. The peer may still send the whole
+  /// window that was already advertised, and a smaller buffer would drop some of those bytes.
   ///
   /// - Returns: the buffer's size; nil if it could not be frozen, as with a large buffer before
   ///   Linux 5.14.
