@@ -38,9 +38,9 @@ struct FailoverOptions: ParsableArguments {
     return .exactly(hold.value)
   }
 
-  /// `--stale-limit`, raised to at least 2 s unless it is 0. A blocking query waits for up to half
-  /// of the limit. With a limit below 2 s, a small extra delay could make the target stale although
-  /// Consul works.
+  /// `--stale-limit`, raised to at least 2 s unless it is 0. A shorter limit could expire between
+  /// two of Consul's responses, and drop the target although Consul works. A blocking query waits
+  /// for up to half of the limit.
   var effectiveStaleLimit: Duration {
     staleLimit.value == .zero ? .zero : max(staleLimit.value, .seconds(2))
   }

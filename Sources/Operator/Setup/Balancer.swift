@@ -34,7 +34,7 @@ enum Balancer: String, CaseIterable {
 
   /// Whether the load balancer, with PROXY protocol on, also sends the header in its health checks.
   /// If so, the setup command opens no health port by default, and the checks go to the client
-  /// port. A health port would fail them after a downgrade: before 4.1.0, it accepts no header.
+  /// port. That is because the health port of releases before 4.1.0 accepts no header.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// A message if the load balancer cannot send the PROXY version that `mode` requires, or else

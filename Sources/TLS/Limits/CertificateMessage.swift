@@ -4,9 +4,9 @@ import COpenSSL
 /// every certificate before it verifies any, so even an untrusted peer can make it do costly
 /// parsing.
 ///
-/// Like the other checks in this folder, this one mainly limits the CPU time and memory that a
-/// handshake can cost. `TLSContext` installs the checks as OpenSSL callbacks. `limitServerMessages`
-/// installs `check` on connections to Consul and the nodes.
+/// The checks in this folder mainly limit the CPU time and memory that a handshake can cost.
+/// `TLSContext` installs the checks as OpenSSL callbacks. `limitServerMessages` installs this
+/// type's `check` on connections to Consul and the nodes.
 ///
 /// A message is rejected if:
 ///
