@@ -91,7 +91,7 @@ final class Streams {
     return nil
   }
 
-  /// Handles the client's FIN, and tries to avoid closing before the node does. The side that sends
+  /// Handles the client's FIN, and tries to avoid sending the node a FIN first. The side that sends
   /// the first FIN keeps its port in TIME_WAIT for a minute. If that were the relay, a client that
   /// connects for each request could use up this host's ports. The first rule that applies decides:
   ///

@@ -41,9 +41,9 @@ enum Aliases {
 
   /// Whether the merged node takes the URL of `first`. The first criterion that differs decides.
   ///
-  /// The current target's URL beats the URL that Consul marks as active. A late probe of the marked
-  /// URL can move clients to the node's other URL. Without this order, the next timely probe would
-  /// move them back.
+  /// The current target's URL beats the URL that the member source marks as active. A late probe of
+  /// the marked URL can move clients to the node's other URL. Without this order, the next timely
+  /// probe would move them back.
   private static func isPreferred(_ first: Node, to second: Node, target: RedirectTarget?) -> Bool {
     if supersedes(first, second) { return true }
     if supersedes(second, first) { return false }

@@ -8,8 +8,8 @@ import Sys
 /// this redirector. If every response closed its connection, every request would cost a TLS
 /// handshake. So closes are *paced*: spaced out so that handshakes take half of the worker's time.
 ///
-/// A shutdown or a quick restart ends with a *stop*, in which the worker closes all remaining
-/// connections at the times in `schedule`.
+/// A shutdown or a quick restart ends with a *stop*, in which `schedule` gives each open connection
+/// a time to close. A request in flight may finish after that time.
 ///
 /// Known limits of a quick restart:
 /// - The paced closes delay the restart, and cost busy clients handshakes.
@@ -122,8 +122,8 @@ final class DrainController {
   }
 
   /// When a quick restart closes an unfinished handshake whose timeout counts from `since`. The
-  /// client has sent no request yet, so none is lost. The handshake stays open while any worker
-  /// still accepts, because this process could not exit before then anyway.
+  /// client has sent no request yet. The handshake stays open while any worker still accepts,
+  /// because this process could not exit before then anyway.
   func handshakeEnd(waitingSince since: MonotonicTime) -> MonotonicTime {
     max(since + Self.restartHandshakeTime, scheduleEnd, state.schedulesEnd)
   }
