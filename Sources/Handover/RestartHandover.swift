@@ -1,13 +1,14 @@
 import Glibc
 package import Sys
 
-/// The marker files by which the unit's `ExecStop=` commands allow the daemon a quick restart. Like
-/// `Refusals`, they are in this module because both `Operator` and `Daemon` use them.
+/// The marker files by which the unit's `ExecStop=` commands allow the daemon a quick restart.
+/// There are three: `verified`, `request` and `permit`.
 ///
 /// 1. If the setup command restarts the service with tested settings, it first writes `verified`.
 /// 2. `check-restart`, as root, writes `request` if the unit is restarting and can start at once.
-/// 3. `try-restart`, as the service's user, removes both markers. It writes `permit` only if there
-///    was a `request`, and the next daemon would start and find a target.
+/// 3. `try-restart`, as the service's user, removes `verified` and `request`. It writes `permit`
+///    only if it found `request`, and the next daemon would start and find a target. If it also
+///    found `verified`, the permit allows changed settings (see `RestartPermit`).
 /// 4. The daemon reads and removes `permit` when it gets the signal to stop.
 ///
 /// Without a permit the daemon drains, so a failure at any step is safe.
@@ -15,9 +16,9 @@ package import Sys
 /// The markers are in the unit's runtime directory. A boot discards them, so they are written
 /// outside any transaction.
 ///
-/// They are named `restart-request-ID`, `restart-verified-ID` and `restart-permit-ID`, where ID is
-/// systemd's invocation ID of the running daemon. In an upgrade, the new release writes the markers
-/// for the old daemon, so the names are a stored format.
+/// The files are named `restart-MARKER-ID`, where ID is systemd's invocation ID of the running
+/// daemon. In an upgrade, the new release writes the markers for the old daemon, so the names are a
+/// stored format.
 package struct RestartHandover {
   package enum Marker: String {
     case request, verified, permit

@@ -50,8 +50,8 @@ struct InstallCertificate {
   private func install() throws(CommandError) {
     let chain = NamedBytes(name: request.chain, bytes: try host.readStream(request.chain))
     let key = NamedBytes(name: request.key, bytes: try host.readStream(request.key))
-    // When run from the service's own unit, do not wait for the lock. A setup command may hold the
-    // lock while it waits for the service, which would be a deadlock.
+    // Do not wait for the lock when run from the service's own unit. A setup command may hold the
+    // lock while it waits for the service, so each would wait for the other.
     let begun =
       try host.isInsideService ? Transaction(withoutWaitingOn: host) : Transaction(on: host)
     guard let transaction = begun else {
@@ -159,8 +159,8 @@ struct InstallCertificate {
     host.say("\(installation.changes.isEmpty ? "already installed:" : "installed") \(slot.files)")
   }
 
-  /// Records the source files' present content as seen, so that the next sync does not install it
-  /// over this command's pair.
+  /// Records the checksums of the source files' present content. The next sync then treats those
+  /// files as unchanged, and does not copy them over the pair that this command installs.
   private func supersede(_ source: Source, warnings: inout [String]) throws(CommandError)
     -> [FileChange]
   {

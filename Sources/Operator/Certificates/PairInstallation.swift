@@ -21,15 +21,15 @@ struct PairInstallation {
   private(set) var changedAccess: [ChangedAccess] = []
   /// The paths that are symbolic links now, and will be replaced by regular files.
   private(set) var replacedLinks: [String] = []
-  /// The files that should keep their permissions, because the service is outside `Layout.group`.
-  /// `ReadTrial` tests whether the service can open them, even if they do not change.
+  /// The files that `ReadTrial` must try to open as the service, even if they do not change. A file
+  /// is listed if `keepsAccess` applies to it: the service is then outside `Layout.group`, and may
+  /// be unable to read the file.
   let pathsToTry: [String]
   /// Whether a file of the pair does not exist yet.
   let createsFile: Bool
 
   /// - Parameter keepsAccess: Whether the files should keep their permissions. Pass true if the
-  ///   service is neither root nor in `Layout.group`, and so could not read a file with the
-  ///   defaults.
+  ///   service is neither root nor in `Layout.group`, the group that new files get by default.
   init(
     chain: [UInt8], key: [UInt8], in slot: CertificateSlot, keepsAccess: Bool, on host: any Host
   ) throws(CommandError) {

@@ -44,8 +44,8 @@ struct ReadTrial {
     if installation.pathsToTry.isEmpty { return [] }
     let denied: [String]?
     do { denied = try deniedPaths() } catch {
-      // Only warn if the trial cannot run, because a broken unit's daemon may still be running and
-      // need the renewal.
+      // If the trial cannot run, warn and let the installation go on. The unit may be broken while
+      // its daemon still runs and needs the new certificate.
       return ["cannot try the files as the service: \(error)"] + untriedWarnings
     }
     guard let denied else { return untriedWarnings }

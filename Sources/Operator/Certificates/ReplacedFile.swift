@@ -41,8 +41,8 @@ struct ReplacedFile {
   }
 
   /// Protects a private key that goes into a file that had no key before, such as a placeholder.
-  /// Users who could read the old content are not meant to read a key. So if the file keeps its old
-  /// permissions, this removes the ACL and the access of "others" from them.
+  /// The file's old permissions were not chosen for a key. So if the file keeps them, this removes
+  /// the ACL and all access for "others".
   mutating func protectFirstKey() {
     guard let old, let newPermissions, !containsPrivateKey(old.bytes) else { return }
     setPermissions(to: newPermissions.ownerAndGroupOnly, because: "it had no private key before")
@@ -52,8 +52,8 @@ struct ReplacedFile {
   /// The chain's own permissions are often world-readable, and would expose the key.
   mutating func protectKey(like keyFile: ReplacedFile) {
     guard containsPrivateKey(newBytes) else { return }
-    // If the key's file keeps its old mode, that mode may be safe only in its private directory. So
-    // if the chain is in another directory, let only the owner read it.
+    // The key's file may have a lax mode that is safe only because its directory is private. So if
+    // the chain's file is in another directory, let only the owner read that file.
     let isBeside = parentDirectory(of: path) == parentDirectory(of: keyFile.path)
     let permissions = isBeside ? keyFile.newPermissions : keyFile.newPermissions?.ownerOnly
     setPermissions(to: permissions, because: "the new chain's file has a private key")
@@ -61,9 +61,9 @@ struct ReplacedFile {
 
   /// Sets `newPermissions`. If they differ from the old permissions, `obstacle` gets `reason`.
   ///
-  /// If `permissions` are root's with mode 600, the file gets the defaults instead. A rollback
-  /// trusts any journal with that owner and mode. So a user who supplied the file's bytes could
-  /// forge a journal by renaming the file.
+  /// If `permissions` are root's with mode 600, the file gets the default permissions instead.
+  /// `Recovery` trusts any journal with that owner and mode. A user who supplied this file's bytes
+  /// could otherwise rename the file, and have it trusted as a journal.
   private mutating func setPermissions(to permissions: Permissions?, because reason: String) {
     newPermissions = permissions?.isRootsPrivate == true ? nil : permissions
     let isKept = newPermissions != nil && newPermissions == old?.permissions

@@ -5,9 +5,9 @@ package import TLS
 /// `--check-replacement`: prints whether the configured certificates can replace the current one,
 /// at `currentPath`.
 ///
-/// The exit code is the one that the install command would give an operator. The last line, such as
+/// The exit code is what the install command would return if run by hand. The last line, such as
 /// `renewal: install`, is for scripts. It says what the install command would do as a certbot or
-/// lego hook, where that command is more lenient.
+/// lego hook, which is more lenient.
 package func printReplacementCheck(
   _ tls: TLSConfiguration, currentPath: String, isClientCertificate: Bool
 ) throws(CommandError) -> ExitCode {
@@ -84,8 +84,8 @@ struct ReplacementCheck {
   private mutating func report(_ decision: PairDecision) {
     actions.append(decision.action)
     lines += decision.warnings.map { "warning: \($0)" }
-    // A certbot or lego hook installs a pair that will soon be valid (`wait`), so report that
-    // pair's faults as warnings.
+    // The action `wait` means that the pair will soon be valid. A certbot or lego hook installs
+    // such a pair, so its faults are warnings rather than errors.
     var isPairRejected = true
     if case .wait = decision.action { isPairRejected = false }
     let faults = decision.objections + decision.tolerated

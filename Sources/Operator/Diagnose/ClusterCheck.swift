@@ -86,9 +86,9 @@ struct ClusterCheck: DiagnosticCheck {
 
   /// A note that a running daemon may still have a target, although the diagnosis found none.
   ///
-  /// With probes, a daemon keeps an active target that goes into Consul maintenance. The diagnosis
-  /// has no earlier target to keep, so it skips that node, even if the node is active. Without
-  /// probes, a daemon drops such a target too, so the note is empty.
+  /// Suppose that the target goes into Consul maintenance but stays active. A daemon with probes
+  /// keeps that target. The diagnosis starts without a target, and so skips the node. A daemon
+  /// without probes skips the node too, so the note is then empty.
   private var maintenanceNote: String {
     guard table.status.isVerified, !table.nodesInMaintenance.isEmpty else { return "" }
     let names = table.nodesInMaintenance.joined(separator: " or ")

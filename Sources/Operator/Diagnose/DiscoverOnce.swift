@@ -9,8 +9,8 @@ func discoverOnce(_ configuration: DaemonConfiguration, timeLimit: Duration = .s
   -> NodeTable
 {
   var discovery = configuration.discovery
-  // The daemon excludes a node at an address on which the daemon itself listens. This command binds
-  // no port, so pass it those addresses.
+  // Discovery excludes a node whose address is one of the redirector's own listeners. This command
+  // opens no listener, so take those addresses from the configuration.
   discovery.targets.listeners = configuration.endpoints.map(\.address)
   if let path = configuration.stateFile {
     discovery.saved = SavedState.read(path, or: discovery.saved, log: .silent).withoutTarget

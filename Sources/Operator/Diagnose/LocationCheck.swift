@@ -51,9 +51,9 @@ struct LocationCheck: DiagnosticCheck {
       let remedy = "add the name to DNS, or \(otherTarget)"
       return [.fail("location_address", "cannot resolve \(error.reason)", remedy: remedy)]
     case .success(var addresses):
-      // If the target's name resolves only to loopback, this host's /etc/hosts may be the cause,
-      // and remote clients would get the real address. So first try the address that the probes
-      // use.
+      // If the target's name resolves only to loopback, this host's /etc/hosts may be the cause.
+      // Remote clients would then connect to the node's real address. To test what they would see,
+      // first try the address that the probes use.
       let probed = table.status.targetAddresses.first.flatMap {
         SocketAddress(numeric: $0, port: 0)
       }
@@ -139,8 +139,8 @@ struct LocationCheck: DiagnosticCheck {
       let message = "the node's certificate has only a common name, which Vault's CLI rejects"
       let remedy = "issue one with \(target.host) as a subject alternative name"
       return [connected, .fail(certificate, message, remedy: remedy)]
-    // A certificate without the node's name only warns here. The nodes may share one certificate on
-    // purpose, as in HashiCorp's modules for AWS, with clients using the passthrough port.
+    // Only warn that the certificate lacks the node's name. The nodes may share one certificate on
+    // purpose, as in HashiCorp's modules for AWS. Clients can then still use the passthrough port.
     case .wrongName where relays && security.serverName != nil:
       let message =
         "the node's certificate is valid for \(security.serverName ?? ""), and not for "

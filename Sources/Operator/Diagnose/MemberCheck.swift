@@ -62,9 +62,8 @@ struct MemberCheck {
     }
   }
 
-  /// The remedy for a node whose state is unknown. The cause may be that the node is excluded for
-  /// its address or its Consul entry, and so was not probed. The remedy then fixes the exclusion
-  /// rather than the network.
+  /// The remedy for a node whose state is unknown. A node that is excluded for its address or its
+  /// Consul entry may not have been probed. For such a node, the remedy addresses the exclusion.
   private var unknownRemedy: String {
     switch node.exclusion {
     case .address:

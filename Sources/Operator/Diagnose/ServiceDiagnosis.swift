@@ -98,9 +98,9 @@ struct ServiceDiagnosis {
 
   /// The remedy for a failed socket check: a restart, with a caution.
   ///
-  /// If someone has changed the socket's port by mistake, a restart would listen on the wrong port.
-  /// So the caution says to restore the settings first. The restart is still needed afterwards,
-  /// because systemd closed its listening socket when it loaded the wrong settings.
+  /// Someone may have changed the socket's port by mistake, and a restart would open that wrong
+  /// port. So the caution says to restore the settings first. Restoring alone is not enough,
+  /// because systemd closed the old port's socket when it loaded the wrong settings.
   private func restartRemedy(for socket: SystemdUnit, of service: SystemdUnit) -> String {
     let restart =
       "systemctl stop \(service.name) && systemctl restart \(socket.name) \(service.name)"

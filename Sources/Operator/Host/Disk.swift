@@ -35,8 +35,9 @@ struct Disk {
     return ExistingFile(bytes: file.copiedBytes, permissions: permissions)
   }
 
-  /// See `Host.readCheckingOwner`. The mode is checked as well as the owner, because a backup that
-  /// root owns can contain bytes that another user wrote. Such a backup does not get mode 600.
+  /// See `Host.readCheckingOwner`. The owner alone does not prove who wrote the bytes, because a
+  /// backup that root owns can contain another user's bytes. Such a backup does not get mode 600,
+  /// so checking the mode rules it out.
   static func readCheckingOwner(_ path: String) throws(CommandError) -> (
     bytes: [UInt8], isTrusted: Bool
   )? {

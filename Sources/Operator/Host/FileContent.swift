@@ -24,8 +24,8 @@ struct FileContent: Equatable {
 /// another user could replace the file between two opens.
 struct ExistingFile {
   let bytes: [UInt8]
-  /// Nil if the path is a symbolic link. The linked file's mode may be safe only in a private
-  /// directory, so a copy elsewhere must not get that mode.
+  /// Nil if the path is a symbolic link. The linked file may have a lax mode that is safe only
+  /// because its directory is private. A copy in another directory must not get that mode.
   let permissions: Permissions?
 }
 
@@ -37,8 +37,8 @@ struct Permissions: Equatable {
   var acl: ACL?
 
   /// Whether the file is root's, with mode 600. `Recovery` trusts any journal with these
-  /// permissions. So a file with another user's bytes must not get them, or that user could forge a
-  /// journal by renaming the file.
+  /// permissions. So never give them to a file whose bytes another user supplied: that user could
+  /// rename the file, and have it trusted as a journal.
   var isRootsPrivate: Bool { owner == 0 && mode == 0o600 }
 
   /// These permissions without the ACL, and without any access for other users.

@@ -46,10 +46,10 @@ struct Layout {
   }
 
   /// The layout of the package that `program` belongs to. The packages differ in their environment
-  /// file and group, so this reads both from the packaged unit.
+  /// file and group, so this reads both from the packaged unit's file.
   ///
-  /// This reads the unit's file instead of querying systemd. systemd does not run while an image is
-  /// built, and may have loaded an older unit that overrides the packaged unit.
+  /// Querying systemd would not do. systemd does not run while an image is built, and may have
+  /// loaded an older unit that overrides the packaged unit.
   static func installed(beside program: String) -> Layout {
     var layout = Layout()
     let path = "\(parentDirectory(of: program))/../lib/systemd/system/\(SystemdUnit.service)"

@@ -7,7 +7,6 @@ import Sys
 
 /// The real `Host`: the machine that this process runs on.
 final class LinuxHost: Host {
-  /// The signals that `ignoreSignals` and `deferringSignals` block.
   static let signals = [SIGHUP, SIGINT, SIGQUIT, SIGTERM]
   /// The directories that the unit's `ProtectHome=` and `PrivateTmp=` hide from the service.
   private static let hiddenDirectories = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"]

@@ -15,8 +15,8 @@ struct RestartCheck {
     }
     guard listens else { return .noClientSocket }
 
-    // `ExecStart=` must run the same program as the `try-restart` command, with just `$OPTIONS`.
-    // Otherwise `try-restart` would test something other than the next start.
+    // `try-restart` tests its own program with `$OPTIONS`. That test predicts the next start only
+    // if `ExecStart=` runs the same program, with just `$OPTIONS`.
     let trial = service.commands("ExecStop").first { $0.contains(RestartTrial.command) }
     guard let program = trial?.first else { return .trialRemoved }
     guard service.commands("ExecStart") == [[program, "$OPTIONS"]] else {

@@ -34,7 +34,8 @@ enum Balancer: String, CaseIterable {
 
   /// Whether the load balancer, with PROXY protocol on, also sends the header in its health checks.
   /// If so, the setup command opens no health port by default, and the checks go to the client
-  /// port. That is because the health port of releases before 4.1.0 accepts no header.
+  /// port. Checks of a health port would fail after a downgrade, because before release 4.1.0 that
+  /// port accepts no header.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// A message if the load balancer cannot send the PROXY version that `mode` requires, or else
@@ -48,8 +49,11 @@ enum Balancer: String, CaseIterable {
     }
   }
 
-  /// A message if the health check that `instructions` recommends can never pass, or else nil. An
-  /// NLB's HTTPS check sends no client certificate, and does not support TLS 1.3.
+  /// A message if the load balancer's health check can never pass with these settings, or else nil.
+  ///
+  /// For an NLB with PROXY protocol and no health port, `instructions` recommends an HTTPS check of
+  /// the client port. That check sends no client certificate and does not support TLS 1.3, so it
+  /// fails if the settings require either.
   ///
   /// - Parameter isNewHost: Whether the setup command has yet to configure this host. The remedy
   ///   then cannot use `--update`.
@@ -70,9 +74,9 @@ enum Balancer: String, CaseIterable {
       + "with TLS 1.3 alone. \(steps)"
   }
 
-  /// A warning if our PROXY header would give Vault the load balancer's address instead of the
-  /// passthrough client's. Nil otherwise, and for an NLB, which can preserve client addresses
-  /// without PROXY protocol. Also nil if we send no header: Vault then sees this host's address.
+  /// A warning if Vault would see the load balancer's address instead of a passthrough client's.
+  /// That happens if the redirector sends Vault a PROXY header, but gets none from the load
+  /// balancer. Nil otherwise, and for an NLB, which can preserve client addresses without a header.
   func addressProblem(in configuration: DaemonConfiguration) -> String? {
     guard self != .nlb, configuration.passthrough?.outbound != nil,
       configuration.proxyProtocol.mode == .off

@@ -54,8 +54,8 @@ struct ClientPair {
 }
 
 extension [ClientFile] {
-  /// The first file that the service cannot open. Nil if it can open all, or if the test cannot
-  /// run.
+  /// The first file that the service cannot open. Nil if it can open all, or if no temporary unit
+  /// can run to try them.
   func firstUnreadable(on host: any Host) -> ClientFile? {
     guard !isEmpty, let codes = try? host.openAsService(map(\.path)) else { return nil }
     return zip(self, codes).first { _, code in code != 0 }?.0

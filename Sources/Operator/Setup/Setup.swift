@@ -110,8 +110,8 @@ final class Setup {
         reloadCommands: plan.reloadCommands, stopSeconds: plan.facts.stopSeconds)
     }
     // Save the service's ports, so that `warnOfClosedPorts` can compare them after a rollback. Skip
-    // this without an active socket unit. A daemon that the rollback restarts must then bind its
-    // own ports, and a port that it has not bound yet would be reported as closed.
+    // this without an active socket unit, because the daemon then binds its own ports. Just after a
+    // rollback it may not have bound them yet, which would cause a false warning.
     let hasSocket = plan.facts.units.contains { $0.name == SystemdUnit.socket && $0.isActive }
     if hasSocket { portsBefore = servicePorts() }
     try transaction.run(plan.files, service: change, filesInPlace: plan.placement.filesInPlace) {
@@ -145,9 +145,9 @@ final class Setup {
     return host.listeningPorts(of: service)
   }
 
-  /// Warns of each port that a rollback has closed, since the health check may still pass. This
-  /// happens if the old process listened on a port that the restored files do not name, as when
-  /// someone has deleted the socket's drop-in, port.conf.
+  /// Warns of each port that a rollback has closed, since the health check may still pass. For
+  /// example, someone deletes the socket's drop-in, port.conf, while the daemon keeps its port. A
+  /// rollback then restarts the service without that drop-in, and so without the port.
   private func warnOfClosedPorts() {
     guard let portsBefore, let portsAfter = servicePorts() else { return }
     for port in portsBefore.subtracting(portsAfter).sorted() {

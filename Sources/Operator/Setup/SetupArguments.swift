@@ -110,7 +110,6 @@ struct SetupArguments {
     }
   }
 
-  /// The value of the flag `word`, written as `--flag=value` or `--flag value`.
   private static func value(
     of word: String, from words: inout ArraySlice<String>
   ) throws(CommandError) -> String {

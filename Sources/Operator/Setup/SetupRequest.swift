@@ -62,8 +62,8 @@ struct SetupRequest {
     try checkUnset()
   }
 
-  /// Refuses a command that both sets and unsets a setting. This happens if an `--unset` is
-  /// forgotten in a playbook, and someone later adds that setting to the playbook.
+  /// Refuses a command that both sets and unsets a setting. This happens if an old `--unset` is
+  /// left in a playbook, and someone later adds that setting to the playbook.
   private func checkUnset() throws(CommandError) {
     guard let name = settings.stated.names.first(where: arguments.unset.contains) else { return }
     let place = arguments.isUpdate ? "this command" : "this command, or its environment,"
@@ -90,9 +90,9 @@ struct SetupRequest {
   func refuseBalancerConflicts() throws(CommandError) {
     if arguments.isForced { return }
     var problem = balancer.proxyProblem(with: configuration.proxyProtocol.mode)
-    // `checkProblem` assumes the recommended health check. A new host may have another that works,
-    // such as TCP, and so may a host whose stored settings already have the problem. So refuse only
-    // if this run introduces the problem on a configured host.
+    // `checkProblem` assumes the recommended health check, but the load balancer may use another
+    // that works, such as TCP. That is plausible for a new host, and for a host that already runs
+    // with the problem. So refuse only if this run introduces the problem on a configured host.
     if let stored, stored.balancer?.checkProblem(with: stored.forDaemon()) == nil {
       problem = problem ?? balancer.checkProblem(with: configuration.settings)
     }

@@ -25,10 +25,10 @@ enum SocketUnits {
         lines.append("BindIPv6Only=ipv6-only")
       } else if facts.isIPv6OnlyByDefault, endpoints.contains(where: \.isDualStack) {
         // With the sysctl `net.ipv6.bindv6only`, systemd accepts no IPv4 on a bare port unless the
-        // unit has this line. Other hosts do not get the line, because changing their existing
-        // files would reopen the sockets, and so drain the service.
+        // unit has this line. Hosts without the sysctl do not get the line: adding it to their
+        // existing files would reopen the sockets, and so drain the service.
         //
-        // Known limit: if that sysctl is set later, the passthrough port refuses IPv4 until
+        // Known limit: if the sysctl is set later, the passthrough port refuses IPv4 until
         // `vault-redirector-setup --update` has run.
         lines.append("BindIPv6Only=both")
       }

@@ -6,7 +6,7 @@ struct WorkingDirectory {
   /// The directory with symbolic links resolved, or nil if it has been deleted.
   private let physical: String?
   /// The shell's `$PWD` if it is correct, or else `physical`. `$PWD` leaves symbolic links
-  /// unresolved, which matters because a renewal may repoint a link.
+  /// unresolved, so a stored path still finds the new files after a renewal repoints a link.
   private let logical: String?
 
   init(environment: [String: String], on host: any Host) {

@@ -61,7 +61,7 @@ extension SourceRejection.Cause {
     let objections = Self.objections(decision.objections)
     switch decision.action {
     case .wait(let start): self = .notValid(before: start)
-    // Use `unusable`, because its remedy does not suggest `--force`.
+    // `--force` could replace the wrong pair, so use `unusable`, whose remedy does not suggest it.
     case _ where !canForce:
       self = .unusable("it has another type of key than its copy, and \(objections.text)")
     case .skip: self = .noSharedName(decision.objections[0])

@@ -61,7 +61,7 @@ struct SourceSync {
 
   func run() throws(CommandError) {
     // Plan first, and take the lock only if there is work. An install command in `ExecStartPre=`
-    // cannot wait for the lock, so a needless lock could make that command skip its certificate.
+    // cannot wait for the lock. If a sync held the lock, that command would skip its certificate.
     var plan = try makePlan()
     if plan.hasWork || Journal.Phase.present(on: host) != nil {
       guard let transaction = try beginTransaction(for: plan) else { return }
@@ -113,19 +113,19 @@ struct SourceSync {
       case .accepted(let contents, let remainder) where installs:
         plan.accepted.append((source, contents.copy))
         records.recordCopy(of: contents.copy, to: source.copyPaths)
-        // Record the source's content as seen, unless part of it is still rejected (`remainder`). A
-        // source with recorded content is not judged again once someone edits the copy, so the
-        // rejection would disappear.
+        // Record the source's checksum, so that later syncs treat the source as unchanged. Skip
+        // this while a rejection remains (`remainder`). Otherwise, once someone edited the copy,
+        // syncs would stop judging the source, and stop reporting the rejection.
         if remainder == nil { records.markLatest(contents.source, for: source.copyPaths) }
       case .equalsCopy(let contents):
-        // Someone may have written the same new CAs or token to both the source file and the copy.
-        // Record that content as copied. Otherwise the old content would stay on record, and a
-        // source file that went back to the old content would count as unchanged.
+        // Suppose that someone writes the same new CAs or token to both the source file and the
+        // copy. `copiedChecksums` then still has the old content's checksum, so update it.
+        // Otherwise a sync would ignore a later change of the source file back to the old content.
         if !FileKind.pairs.contains(source.kind) {
           records.recordCopy(of: contents.copy, to: source.copyPaths)
         }
-        // Record the source's content as seen. Otherwise, once an agent renews the copy, the source
-        // would look changed, and a sync could overwrite the renewal.
+        // Record the source's checksum. Otherwise, once an agent renews the copy, the source would
+        // look changed, and a sync could overwrite the renewal.
         records.markLatest(contents.source, for: source.copyPaths)
       case .ignored(.covered(let content)): records.markLatest(content, for: source.copyPaths)
       case .accepted, .notRead, .ignored, .rejected: break

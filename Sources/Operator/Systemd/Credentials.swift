@@ -23,9 +23,9 @@ struct Credentials {
   private var sources: [String: CredentialSource] = [:]
   private let host: any Host
 
-  /// Whether the path is systemd's copy of a credential. Any unit's directory counts, because we
-  /// read the service's settings in a temporary unit (`UnitCopy`), where `%d` expands to the
-  /// temporary unit's credentials directory.
+  /// Whether the path is systemd's copy of a credential, in any unit's directory. The service's
+  /// settings are read in a temporary unit (`UnitCopy`). There `%d` expands to that unit's
+  /// credentials directory, so a path may name that unit instead of the service.
   static func isCopy(_ path: String) -> Bool { path.hasPrefix(root) }
 
   init(on host: any Host) throws(CommandError) {

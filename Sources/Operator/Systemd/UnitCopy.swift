@@ -78,13 +78,13 @@ struct UnitCopy {
   ///
   /// When the temporary unit ends, systemd removes its `user:` and `group:` entries from the
   /// nftables sets. The service has the same user and group, so the firewall would then block the
-  /// service. These entries are therefore left out while the service has a process, whose own
-  /// entries let the temporary unit through.
+  /// service. So while the service has a process, the temporary unit omits both entries, and relies
+  /// on those that the service has added.
   ///
   /// Known limits, each until the service's next restart:
   ///
-  /// - If the service starts while a temporary unit has those entries, the firewall blocks the
-  ///   service once that unit ends.
+  /// - If the service starts while a temporary unit has both entries, the firewall blocks the
+  ///   service once the temporary unit ends.
   /// - If `User=` has changed since the service started, the firewall blocks the temporary unit.
   private var firewallEntries: [String] {
     let lines = original.values(of: "NFTSet")
@@ -164,9 +164,9 @@ struct UnitCopy {
     var lines = ["User=\(service["User"])", "Group=\(service["Group"])"]
     // Keep systemd from removing the service's runtime directory when the copy ends.
     lines.append("RuntimeDirectoryPreserve=yes")
-    // With a dynamic user, the line above would make systemd move the directory to /run/private,
-    // unless the service preserves it too. To avoid that move, the copy clears `RuntimeDirectory=`,
-    // and gets write access through `ReadWritePaths=` instead.
+    // Suppose that the service has a dynamic user, and does not preserve its runtime directory. The
+    // line above would then make systemd move that directory to /run/private. So the copy clears
+    // `RuntimeDirectory=`, and gets write access through `ReadWritePaths=` instead.
     if service["RuntimeDirectoryPreserve"] == "no" {
       lines.append("RuntimeDirectory=")
       lines += service.words("RuntimeDirectory").map { "ReadWritePaths=-/run/\($0)" }

@@ -29,9 +29,9 @@ struct FileChange: Equatable {
   /// or already backed up.
   static func backups(of path: String, on host: any Host) throws(CommandError) -> [FileChange] {
     // A backup gets the original's permissions, but a symbolic link's backup gets root:root and
-    // mode 640. Mode 600 would be unsafe, because `Recovery` trusts a journal that root owns with
-    // that mode. A non-root user could link to a forged journal, and then rename root's backup to
-    // the journal's name.
+    // mode 640. Mode 600 would allow an attack. A non-root user links to a forged journal, and root
+    // backs the link up. The user renames the backup to the journal's name. `Recovery` then trusts
+    // the forgery, because root owns it with mode 600.
     func keep(_ file: ExistingFile, of original: String, as backup: String) -> FileChange {
       let permissions = file.permissions ?? Permissions(owner: 0, group: 0, mode: 0o640)
       return .copy(

@@ -28,9 +28,9 @@ struct Recovery {
       return true
     }
     if host.exists(Journal.Phase.staged.path(in: host.layout)) {
-      // The `staged` phase needs no rollback, so an unreadable journal can simply be removed. A
-      // journal that a crash cut short has no temporary files to clean up, because those files are
-      // written after the journal.
+      // The `staged` phase needs no rollback, so an unreadable journal can simply be removed. The
+      // journal is written before the temporary files. So if a crash cut the journal short, there
+      // are no temporary files to clean up.
       let journal = (try? journal(.staged)) ?? Journal(files: [], service: nil)
       try Rollback(of: journal, on: host).cleanUp()
     }
@@ -45,8 +45,8 @@ struct Recovery {
     host.ignoreSignals()
     host.say("an earlier run was interrupted: rolling back, which can take as long as a drain")
     try rollback.restoreFiles()
-    // Only warn if the service fails to start with the old settings. An error would keep the
-    // operator from applying settings that work.
+    // If the service fails to start with the old settings, only warn. An error would end the
+    // command that runs this recovery, and the operator could not apply settings that work.
     do { try rollback.restoreService(waits: waitsForUnits) } catch {
       host.complain("warning: \(error)")
     }

@@ -53,9 +53,11 @@ struct Rollback {
     try host.runCommands(jobs.stop + old.commandsAfterFiles(units) + jobs.start)
   }
 
-  /// Runs the stop and start commands of a rollback. If the service was still starting before the
-  /// transaction, as in a restart loop, it may fail again with the old settings. That must not fail
-  /// the rollback, so the service then gets its own start command, whose failure is only a warning.
+  /// Runs the stop and start commands of a rollback.
+  ///
+  /// The service may have been starting before the transaction, as in a restart loop. It may then
+  /// fail again with the old settings, which must not fail the rollback. So in that case the
+  /// service is started separately, and a failure is only a warning.
   private func run(_ commands: [[String]], toReach old: ServiceState) throws(CommandError) {
     let service = SystemdUnit.service
     guard old.process == nil, old.started.contains(service), let start = commands.last else {
