@@ -94,7 +94,8 @@ package struct DiscoveryConfiguration: Sendable {
   /// The descriptors for libcurl's wakeup, and for the certificate files that a new connection
   /// reads.
   private static let ownDescriptors = 4
-  /// A node that is probed at known addresses can have connections to two of them.
+  /// The sockets reserved for each node. Its name may resolve to several addresses, so this allows
+  /// for connections to two.
   private static let descriptorsOfANode = 2
   /// The sockets and the file that one getaddrinfo(3) opens. Each name has one lookup at a time.
   private static let descriptorsOfALookup = 3

@@ -124,7 +124,7 @@ package final class DiscoveryThread: @unchecked Sendable {
       }
       if isRequested || start >= nextHostsUpdate {
         nextHostsUpdate = start + LocalHosts.interval
-        // If this machine has a new address, the published node could be this redirector itself.
+        // Reload if this machine's addresses change, since the target could now be this redirector.
         let isMoved = updateLocalHosts(machine)
         if isRequested || isMoved {
           nextReload = start + Self.reloadInterval
@@ -136,8 +136,8 @@ package final class DiscoveryThread: @unchecked Sendable {
       machine.isTargetPaused = cell.isPaused
       driver.send(machine)
       // Beat only after `driver.send`, which withdraws a target that has expired during a hang. A
-      // heartbeat makes `check` end its override in the cell, and clients then get the published
-      // target again.
+      // heartbeat tells `check` that the hang is over, and clients then get the published target
+      // again. An earlier heartbeat could send them to the expired target.
       heartbeat.beat()
       var deadline = min(nextHostsUpdate, time.now().monotonic + Self.waitMax)
       if isReloading.load(ordering: .acquiring) { deadline = min(deadline, nextReload) }

@@ -136,12 +136,12 @@ struct MemberList: Equatable, Sendable {
     let role: NodeState
     let checks: String
     let link: Link
-    /// A tag of `--require-tag` that the entry lacks, and would not gain as the leader.
+    /// A tag of `--require-tag` that the entry would lack even as the leader, so it cannot get
+    /// clients.
     let missingTag: String?
     /// The ID of the check that marks the active node, if this entry lacks that check.
     let missingCheck: String?
-    /// This entry lacks the check that Vault registers itself, although another entry has that
-    /// check.
+    /// Vault has registered its own check for another entry, but not for this entry.
     let lacksVaultsOwnCheck: Bool
   }
 

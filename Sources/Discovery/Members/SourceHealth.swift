@@ -33,17 +33,16 @@ struct SourceHealth {
 
   var isFailing: Bool { state == .silent || state == .expired }
 
-  /// When the last confirmation reaches `--stale-limit`; nil without a confirmation or a limit.
-  /// This applies even while the source seems to work, because a hanging query fails only at its
-  /// timeout.
+  /// When the last confirmation reaches `--stale-limit`; nil without a confirmation or a limit. The
+  /// limit runs even if no query has failed yet, because a query may hang until its timeout.
   var staleAt: MonotonicTime? { lastKnown.flatMap(staleTime(after:)) }
 
   func staleTime(after confirmation: Moment) -> MonotonicTime? {
     staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
-  /// When to call `expire`: at `staleAt`, or nil if there is nothing to expire. What expires is the
-  /// target, or else the last response of a source that is now failing (`.silent`).
+  /// When to call `expire`. The target can expire, and so can the last response of a failing member
+  /// source (`.silent`). Nil if there is neither.
   func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
   /// Consul has responded with `list`.

@@ -3,8 +3,8 @@ import Sys
 
 /// A snapshot of one node's probe times and pending requests, for `decide`.
 struct ProbeHistory: Equatable {
-  /// The longest wait for a full series of probes (`ProbedNode.samples`) through a slow load
-  /// balancer.
+  /// A seed may be a load balancer, so it is probed several times to see the nodes behind it. If
+  /// those probes are slow, `isProbed` settles for fewer after this time.
   private static let samplingTime = Duration.seconds(2)
 
   /// When the last probes ended, the newest last.
@@ -21,7 +21,8 @@ struct ProbeHistory: Equatable {
   /// A probe is open, and not late.
   let isResultImminent: Bool
   let suspicion: Suspicion
-  /// With seeds: no other node or seed responds, so none could name this node's successor.
+  /// With seeds: no other node or seed responds. This causes a warning, because no node could name
+  /// the next leader if this node failed.
   let isLastKnownNode: Bool
   /// The node is unreachable, but may still be the leader; see `ClusterPath.mayBeSplit`.
   let mayBeBeyondPartition: Bool

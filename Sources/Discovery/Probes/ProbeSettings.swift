@@ -27,9 +27,9 @@ package struct ProbeSettings: Sendable {
       addresses: probe.endpoint.addresses, path: isHealth ? "/v1/sys/health" : "/v1/sys/leader",
       fields: [
         ("User-Agent", userAgent),
-        // Make the node respond itself. With `consistency_missing_header_forward`, a standby of
-        // OpenBao 2.7 forwards any request that lacks this field to the leader, and so seems
-        // active.
+        // Make a standby respond itself. Otherwise OpenBao 2.7 with
+        // `consistency_missing_header_forward` forwards the probe to the leader, and the standby
+        // seems active.
         ("X-Vault-Inconsistent", "fail"),
         // A Vault Agent with `require_request_header` refuses requests without this field.
         ("X-Vault-Request", "true"),
@@ -61,9 +61,8 @@ enum Probe: Hashable, Sendable {
 
   /// The age up to which a connection is reused. A new one verifies the certificate again.
   static let connectionAgeMax = Duration.seconds(60)
-  /// The age limit for a seed's connection. A seed may be a load balancer that is switched to
-  /// another cluster, while an open connection still reaches the old cluster. Clients move 30 s
-  /// after a new connection has shown the switch.
+  /// The age limit for a seed's connection. A seed may be a load balancer that an operator switches
+  /// to another cluster. Only a new connection shows that switch, and clients move 30 s later.
   static let seedConnectionAgeMax = Duration.seconds(55)
   /// The age limit while there is no target. Behind a virtual address or a load balancer, only a
   /// new connection can reach another node.

@@ -80,7 +80,7 @@ package struct SavedState: Codable, Equatable, Sendable {
     return copy != other
   }
 
-  /// Whether this state has a target that `present` does not have.
+  /// Whether this older state names a target that is no longer the target in `present`.
   package func hasFormerTarget(comparedTo present: SavedState) -> Bool {
     target != nil && target?.url != present.target?.url
   }

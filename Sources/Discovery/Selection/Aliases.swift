@@ -34,16 +34,16 @@ enum Aliases {
     guard first.clusterID == second.clusterID else { return false }
     let hasSeed = first.role == .seed || second.role == .seed
     let haveResponded = first.state?.isReported == true && second.state?.isReported == true
-    // A seed is probed less often than the target, so its state may lag.
+    // Accept different states: a seed is probed less often than the target, so its state may lag.
     if hasSeed, haveResponded { return true }
     return first.state?.reported == second.state?.reported
   }
 
   /// Whether the merged node takes the URL of `first`. The first criterion that differs decides.
   ///
-  /// The current target's URL beats the URL that the member source marks as active. A late probe of
-  /// the marked URL can move clients to the node's other URL. Without this order, the next timely
-  /// probe would move them back.
+  /// The current target's URL beats the URL that Consul marks as active, so that clients do not
+  /// flap. If a probe of the marked URL is late, the node's other URL becomes the target. Clients
+  /// then stay there, even once the marked URL responds in time again.
   private static func isPreferred(_ first: Node, to second: Node, target: RedirectTarget?) -> Bool {
     if supersedes(first, second) { return true }
     if supersedes(second, first) { return false }

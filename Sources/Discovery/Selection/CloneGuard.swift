@@ -42,7 +42,7 @@ struct CloneGuard {
   private var familiar: [RedirectTarget: MonotonicTime] = [:]
   /// True until the member source has given a list, and every probed node has a result.
   private var isStarting = true
-  /// The nodes that the last full count of votes assigned to a clone, and since when.
+  /// The nodes that now count as a clone's, and since when. Each is marked after `markTime`.
   private var suspectedSince: [RedirectTarget: MonotonicTime] = [:]
   private(set) var marked: Set<RedirectTarget> = []
 
@@ -57,7 +57,7 @@ struct CloneGuard {
   // MARK: Familiar nodes
 
   /// Records the nodes that are taken to be ours. `nodes` must omit the leaders that `LeaderVote`
-  /// has excluded for losing a vote.
+  /// has excluded, since those may lead a clone.
   mutating func learn(_ nodes: [Node], target: RedirectTarget?, hasList: Bool, now: MonotonicTime) {
     if let target { familiar[target] = now }
     if target == nil || isStarting {

@@ -57,11 +57,11 @@ package struct TargetGuard: Sendable {
     return "\(address) \(Self.notAllowed)"
   }
 
-  /// The addresses to connect to for a name, in the order in which they are tried. If the name
-  /// resolves only to loopback, a known address of this host's interfaces comes first.
+  /// The addresses to connect to for a name, in the order in which they are tried.
   ///
-  /// The reason is that Debian maps a host's own name to 127.0.1.1. Vault may not listen there, or
-  /// would take each relayed client for a local one.
+  /// Debian maps a host's own name to 127.0.1.1. Vault may not listen there, or would take each
+  /// relayed client for a local one. So if the name resolves only to loopback, a node's address
+  /// from `known` comes first, provided that it belongs to this host's interfaces.
   ///
   /// - Parameter known: where seeds or Consul say that nodes are.
   func preferringInterface(
