@@ -15,8 +15,8 @@ struct Activity {
   /// sends its handshake then, and its session ticket or HTTP/2 SETTINGS may even follow the
   /// client's first request.
   static let setupTime = Duration.seconds(1)
-  /// If a TLS client sends this soon after the node did, the relay still counts as quiet. The bytes
-  /// may be just an HTTP/2 acknowledgement, to which the node will not respond.
+  /// If a TLS client sends bytes within this time of the node's last bytes, the relay still counts
+  /// as quiet. The client may just be acknowledging an HTTP/2 frame, and then awaits no response.
   static let acknowledgementTime = Duration.milliseconds(250)
 
   let isTLS: Bool
@@ -44,7 +44,8 @@ struct Activity {
   }
 
   /// When the relay became quiet; nil while the client evidently waits for a response. Callers
-  /// normally wait for seconds of quiet, because a short silence may be a gap within a response.
+  /// normally close a relay only after seconds of quiet, because a short silence may be a gap
+  /// within a response.
   var quietSince: MonotonicTime? {
     guard let lastNodeTraffic else { return nil }
     if lastSender == .node { return lastTraffic }

@@ -4,9 +4,9 @@ import Sys
 /// The kernel memory that all relays together may use beyond their fixed-size socket buffers.
 ///
 /// Fixed buffers allow about 100 KiB per round trip. To go faster, one direction of a relay lets
-/// the kernel grow (autotune) its buffers. It must first reserve their largest possible size here.
-/// That size is the sum of the maxima of `tcp_rmem` and `tcp_wmem` at startup, or 36 MiB if the
-/// unit hides `/proc/sys`.
+/// the kernel grow (autotune) its buffers. That direction must first reserve the buffers' largest
+/// possible size in this budget. That size is the sum of the maxima of `tcp_rmem` and `tcp_wmem` at
+/// startup, or 36 MiB if the unit hides `/proc/sys`.
 ///
 /// Known limit: with large maxima, a few stalled readers can reserve the whole budget. All other
 /// transfers then keep their fixed buffers.

@@ -7,10 +7,10 @@ import Telemetry
 
 /// Connects to the active node for one client, and holds the client while no connection is
 /// possible. It also holds the client while the node is suspect. If the client cannot be held any
-/// longer, it tries the suspect node anyway.
+/// longer, the dialer tries the suspect node anyway.
 ///
-/// It tries the node's addresses (the `Route`), usually beginning with the one that worked last.
-/// Discovery lists them in this order:
+/// The dialer tries the node's addresses (the `Route`), usually beginning with the one that worked
+/// last. Discovery lists the addresses in this order:
 /// 1. the addresses at which the node is probed, or else those that its host name resolves to;
 /// 2. the IP address registered in Consul.
 ///
@@ -86,8 +86,8 @@ struct Dialer {
 
   /// Sends the PROXY header once the node has accepted.
   ///
-  /// - Returns: false if the socket is still connecting. The poll event may have been for the
-  ///   socket of an earlier attempt.
+  /// - Returns: false if the socket is still connecting, as when the poll event was for the socket
+  ///   of an earlier attempt.
   mutating func finish(header: [UInt8]?) throws(SystemError) -> Bool {
     guard let node, try node.socket.hasConnected() else { return false }
     // The new socket's send buffer is empty, so it has room for the whole header.

@@ -12,11 +12,13 @@ import Sys
 /// - Another node has been the target for `responseTime`.
 /// - The idle timeout expires.
 struct Failover: Equatable {
-  /// How long the old node may still respond once another node is the target. Closing at once could
-  /// cut off the response to a `seal` request, and the client's retry would seal the new node too.
+  /// How long the old node may still respond once another node is the target. A `seal` request
+  /// itself causes a failover. If the relay closed at once, the client could miss the response and
+  /// retry. The retry would seal the new node too.
   ///
-  /// Known limit: a proxy may send several clients' requests over one connection. The relay may
-  /// then close after another client's response, while `seal` is still running.
+  /// Known limit: the relay closes sooner if the node has responded. But a proxy may send several
+  /// clients' requests over one connection. The response may then be another client's, while `seal`
+  /// is still running.
   static let responseTime = Duration.seconds(5)
 
   /// When the relay closes in any case; nil until clients go to another node or address.

@@ -60,8 +60,9 @@ final class Relay {
   private var since: MonotonicTime
   /// The node, as discovery lists it.
   private var target: RedirectTarget?
-  /// The hash of the client's first bytes, which `RelayState.awaitingResponse` counts to detect
-  /// loops. Nil for plain HTTP, and once the node responds or the relay is held.
+  /// The hash of the client's first bytes. Many relays with one hash suggest a connection loop (see
+  /// `RelayState.awaitingResponse`). Nil for plain HTTP, and once the node responds or the relay is
+  /// held.
   private var fingerprint: Int?
   private var hasClientPermit = false
 
@@ -274,7 +275,7 @@ final class Relay {
 
   /// Waits for more than `count` bytes, because these are too few to rule out a PROXY header.
   ///
-  /// The bytes were only peeked at, so they would wake the loop again and again. Raising the
+  /// The bytes were only peeked at, so they would wake the event loop again and again. Raising the
   /// low-water mark prevents that. A wakeup without a new byte then means that the stream has
   /// ended, or has TCP urgent data, which a peek cannot read past. So the relay closes.
   private func waitForMoreBytes(than count: Int) {

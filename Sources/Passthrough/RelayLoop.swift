@@ -105,8 +105,9 @@ package final class RelayLoop: ConnectionSink {
     for slot in relays.indices { with(slot) { $0.beginStop() } }
   }
 
-  /// During a stop, stops accepting once no relay is open. Until then this process cannot exit, so
-  /// it may as well serve new clients rather than leave them waiting in the backlog.
+  /// During a stop, stops accepting once no relay is open. An open relay keeps this process from
+  /// exiting, so meanwhile the process may as well serve new clients rather than leave them waiting
+  /// in the backlog.
   private func stopAcceptingIfDrained() {
     let shared = context.shared
     if !shared.hasDrained.load(ordering: .acquiring) {

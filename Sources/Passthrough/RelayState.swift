@@ -3,7 +3,7 @@ import Synchronization
 import Sys
 import Telemetry
 
-/// What all loops of the passthrough port share.
+/// What all event loops of the passthrough port share.
 final class RelayState: Sendable {
   let settings: PassthroughSettings
   let cell: ActiveNodeCell
@@ -19,7 +19,7 @@ final class RelayState: Sendable {
   let awaitingResponse: KeyedSemaphore<Int>
   /// The address that last accepted a connection. It is tried first.
   let lastGood = Mutex<(address: SocketAddress, route: Route?)?>(nil)
-  /// Set during a stop, as soon as no relay is open. All loops then stop accepting.
+  /// Set during a stop, as soon as no relay is open. All event loops then stop accepting.
   let hasDrained = Atomic(false)
   let log: Log
   let accessLog: LogWriter

@@ -58,7 +58,8 @@ final class Streams {
     if incoming == .blocked { interest.insert(.write) }
     if withholdsRequests { interest.remove(side == .client ? .read : .write) }
     // A socket with no interest normally stays in the poller, so that epoll still reports a reset.
-    // But remove it if it may be shut down both ways, because epoll would report that endlessly.
+    // But remove it once the stream to its peer has ended. If the peer has closed too, epoll would
+    // report the hangup endlessly.
     return interest.isEmpty && incoming == .finished ? nil : interest
   }
 
@@ -72,8 +73,9 @@ final class Streams {
   func pump(from side: Relay.Side, isBroken: Bool) -> End? {
     let (failure, hasEnded) = transfer(from: side, isBroken: isBroken)
     if isBroken || failure == .source {
-      // If the client has already sent its FIN (`delayedFIN`), its reset counts as an orderly end.
-      // The reset is just its closed socket's answer to the node's TLS close_notify.
+      // A client's reset during `delayedFIN` counts as an orderly end. The client has already
+      // closed its socket. The node then sends a TLS close_notify, which the client's kernel
+      // answers with a reset.
       guard side == .client, delayedFIN != nil else { return .reset(by: side) }
       node.socket.resetOnClose()
       return .orderly
@@ -173,9 +175,9 @@ final class Streams {
 
   /// Sends the remaining bytes to the client, and discards the client's input.
   ///
-  /// Returns nil while closing could lose bytes: if input arrives after a close, the kernel drops
-  /// what it has not sent. So closing is safe once everything is written, and either the kernel has
-  /// sent it all or the client has ended its input.
+  /// Returns nil while closing could lose bytes: if the client sends more after the close, our
+  /// kernel drops the bytes that it has not yet sent. So closing is safe once everything is
+  /// written, and either the kernel has sent it all or the client has ended its input.
   func flush() -> End? {
     let (failure, hasEnded) = transfer(from: .node, isBroken: false)
     if let failure { return .reset(by: failure == .source ? .node : .client) }

@@ -50,7 +50,8 @@ struct ConsulFreshness: Equatable, Sendable {
 struct BlockingQuery {
   /// The index to block on. If nil, the query has no index, and Consul responds at once.
   private(set) var index: UInt64?
-  /// The index of the last response. `reset` keeps it.
+  /// The index of the last response. It survives `reset()`, so that `isAfter` can still detect a
+  /// decrease.
   private var last: UInt64?
 
   /// Whether `field`, a response's `X-Consul-Index`, is lower than the previous response's index.

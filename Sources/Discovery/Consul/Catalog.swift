@@ -3,9 +3,9 @@ import Sys
 
 extension MemberList {
   /// Builds the list from one response of Consul. After a failover, it is normal for two healthy
-  /// instances to have the tag `active` (hashicorp/vault#18061). So that all redirectors agree, the
-  /// members are sorted by `Liveness`, then active ones first, then newest registration first, then
-  /// by name.
+  /// instances to have the tag `active` (hashicorp/vault#18061). So that all redirectors choose the
+  /// same instance, the members are sorted by `Liveness`, then active ones first, then newest
+  /// registration first, then by name.
   ///
   /// Known limit: a Consul that was restored from a snapshot lists the original cluster's nodes for
   /// 50 s. We do not filter them out with `/v1/agent/members`, because an agent sees only its own
@@ -60,8 +60,8 @@ extension MemberList {
 }
 
 /// How likely an instance is to be running, judging by its checks; the best case is first. Only the
-/// first members of a list are probed. So dead instances must sort last, or they could displace a
-/// new leader that Consul does not yet mark as active.
+/// start of a long member list is probed. So dead instances must sort last, or they could displace
+/// a new leader that Consul does not yet mark as active.
 private enum Liveness: Comparable {
   case passing
   /// The instance has no check, or only checks with the status `warning`.
@@ -104,8 +104,8 @@ extension ServiceEntry {
 
 extension SelectionRules {
   /// Returns these rules with the mode `auto` replaced by `tag` or `check`, for the whole response.
-  /// `--checkid service:vault`, the Python redirector's default, also becomes `tag` if no instance
-  /// has that check.
+  /// `--checkid service:vault` also becomes `tag` if no instance has that check. That ID is the
+  /// default of the Python redirector, which selected by tag regardless.
   func resolvingAuto(for entries: [ServiceEntry]) -> SelectionRules {
     var rules = self
     let oldDefault = Self.oldDefaultCheck

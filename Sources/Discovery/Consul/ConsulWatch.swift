@@ -25,8 +25,8 @@ struct ConsulWatch {
   static let failbackInterval = Duration.seconds(60)
   static let failbackTimeout = Duration.seconds(2)
   /// Vault's default port. If a Consul query to this port fails, our error message says that the
-  /// address may be Vault's. The response alone does not reveal Vault if Vault uses TLS or is a
-  /// standby.
+  /// address may be Vault's. This clue is needed because `looksLikeVault` misses a Vault that uses
+  /// TLS or is a standby.
   private static let vaultPort: UInt16 = 8200
 
   private let source: ConsulSettings
@@ -54,8 +54,9 @@ struct ConsulWatch {
   /// responses to blocking queries do not say how old the data is. To learn that age, a query
   /// without an index is sent once per `source.wait`.
   private var nextNonBlocking = MonotonicTime.zero
-  /// Until this time, Consul's list of nodes counts as incomplete. The time is set when Consul's
-  /// index decreases, because Consul may then be rebuilding its catalog.
+  /// Until this time, Consul's list counts as incomplete, so a missing node is not taken to be
+  /// deregistered. The time is set when Consul's index decreases, because Consul may then be
+  /// rebuilding its catalog.
   private var rebuiltUntil = MonotonicTime.zero
   /// When each agent's Retry-After ends (RFC 9110 §10.2.3).
   private var retryAfterEnds: [Int: MonotonicTime] = [:]
@@ -73,8 +74,9 @@ struct ConsulWatch {
   init(_ source: ConsulSettings, userAgent: String) {
     self.source = source
     self.userAgent = userAgent
-    // Limits the query rate, but allows at least four queries per `source.wait`. An agent with
-    // Consul's streaming backend needs two: one with an index and one without (`nextNonBlocking`).
+    // Limits the query rate, but allows at least four queries per `source.wait`. With Consul's
+    // streaming backend, each wait takes two queries: one with an index and one without
+    // (`nextNonBlocking`).
     bucket = TokenBucket(capacity: 16, refill: min(.seconds(1), source.wait / 4))
     secrets = ConsulSecrets(credentials: source.access.credentials)
     if case .text(let text) = source.access.token { token = text }

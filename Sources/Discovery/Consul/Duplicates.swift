@@ -14,8 +14,8 @@ import Redirect
 ///   `--select check` can then choose a standby. The remedy is to set `--checkid` to the
 ///   hand-written check.
 /// - Different nodes that share a redirect URL are each listed and counted.
-/// - The removed instance's tags and checks are ignored, even its maintenance mode. For example, if
-///   only the hand-written instance has the tags of `--require-tag`, Vault's own instance is
+/// - The removed instance's tags and checks are ignored, even its maintenance mode. Suppose that
+///   only the hand-written instance has the tags of `--require-tag`. Vault's own instance is then
 ///   removed, and its `active` tag is lost. The operator then needs probes or `--checkid`.
 enum Duplicates {
   private struct GroupKey: Hashable {

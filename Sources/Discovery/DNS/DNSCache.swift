@@ -16,7 +16,8 @@ struct DNSCache {
 
   private var names: [String: ResolvedName] = [:]
   private var running: Set<String> = []
-  /// Endpoints whose last probe failed. The current target is left out.
+  /// Endpoints whose last probe failed, except the target's. Their addresses are forgotten as soon
+  /// as DNS omits them.
   private var failing: Set<NodeEndpoint> = []
   /// Whether `--target-template` needs reverse DNS lookups of the nodes' addresses.
   private let wantsNames: Bool

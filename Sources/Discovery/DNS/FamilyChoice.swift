@@ -6,8 +6,8 @@ struct FamilyChoice {
     case preferred
     /// No node responded in the chosen family, so both families are probed.
     case both
-    /// A node responds in the other family. The preferred family is probed once more, because the
-    /// nodes may only just have started.
+    /// A node responds in the other family. The preferred family is probed once more, because its
+    /// last probes may have come before the nodes started.
     case confirmingOther
     case other
   }

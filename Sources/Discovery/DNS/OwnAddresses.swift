@@ -9,8 +9,8 @@ import Sys
 /// - Vault accepts a PROXY header only from listed source addresses. On a connection within one
 ///   host, the chosen address is also the source address.
 struct OwnAddresses {
-  /// Routes are looked up for at most this many addresses of other nodes. Each lookup costs three
-  /// system calls, and nodes rarely need different routes.
+  /// `sourceAddress` is called for at most this many addresses of other nodes. Each call costs
+  /// three system calls, and nodes rarely need different routes.
   private static let peersMax = 16
 
   let members: [Member]

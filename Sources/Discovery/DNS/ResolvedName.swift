@@ -6,14 +6,16 @@ struct ResolvedName {
   /// The shortest time between two lookups. It applies while a node fails or no node is active.
   static let shortestInterval = Duration.seconds(1)
   /// How long an address is remembered after DNS stops returning it. A name server may return a
-  /// different subset of the addresses each time (Consul returns three).
+  /// different subset of the addresses each time (Consul returns three), so the leader would
+  /// otherwise come and go.
   static let retention = Duration.seconds(60)
 
   /// Whether discovery connects to this name. Other names are resolved only to learn the addresses
-  /// behind a redirect URL, and their lookups may fail.
+  /// behind a redirect URL, and their failures are not logged.
   var isDialed = false
-  /// Whether lookups are counted and their failures logged: true for names in the options, and for
-  /// the target's name. It is normal for other names to vanish, as when a node is replaced.
+  /// Whether lookups are counted and, if `isDialed`, their failures logged. True for names in the
+  /// options, and for the target's name. It is normal for other names to vanish, as when a node is
+  /// replaced.
   var isReported = false
   /// When the next lookup is due. It becomes nil when a lookup starts, and is set again at the
   /// latest when that lookup ends.
@@ -21,7 +23,7 @@ struct ResolvedName {
   /// If this is the local host's name (`isOwn`): the addresses to try first, in order. Nil until
   /// `OwnAddresses` has chosen them, and meanwhile the name counts as unresolved.
   var preferred: [String]?
-  /// Why the last lookup failed. After a failure the known addresses are kept, and probes show
+  /// Why the last lookup failed. After a failure the previous addresses are kept, and probes show
   /// whether they work.
   private(set) var failure: String?
   /// The remembered addresses, each with the time when DNS last returned it. Those of the last
@@ -30,7 +32,8 @@ struct ResolvedName {
   private var earliest = MonotonicTime.zero
   /// When DNS last showed several nodes behind this name; nil once that is older than `retention`.
   private var sharedAt: MonotonicTime?
-  /// When DNS last returned an address again after omitting it.
+  /// When an address last reappeared in DNS after being omitted. Repeated reappearances show that
+  /// the name stands for several nodes.
   private var returnedAt: MonotonicTime?
   private var family = FamilyChoice()
 
@@ -136,16 +139,16 @@ struct ResolvedName {
     let old = found
     let new = Set(list.map(\.address))
     found = list.map { resolved in
-      // If reverse DNS fails once, the address keeps its known name.
+      // If reverse DNS fails, the address keeps its previous name.
       let known = old.first { $0.address.address == resolved.address }?.address.name
       var resolved = resolved
       if resolved.name == nil { resolved.name = known }
       return (resolved, now)
     }
     found += old.filter { isRecent($0.at) && !new.contains($0.address.address) }
-    // Detect a name server that returns a different node each time: addresses then keep leaving its
-    // responses and coming back. One return is no proof, because a single node may have moved back
-    // to its old address.
+    // Detect a name server that returns a different node each time: addresses then keep
+    // disappearing and reappearing. One reappearance is no proof, because a single node may have
+    // moved back to its old address.
     let hasReturned = old.contains { $0.at != old.first?.at && new.contains($0.address.address) }
     let rotates = hasReturned && (isRecent(returnedAt) || isRecent(sharedAt))
     if hasSeveralAddresses || rotates { sharedAt = now }

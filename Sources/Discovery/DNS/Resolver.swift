@@ -151,13 +151,13 @@ extension DNSQuery {
   /// Drops link-local addresses if there are others, and marks the addresses of this host's own
   /// name.
   ///
-  /// The mark means that all the addresses are one node's. It is needed because nss-myhostname and
-  /// systemd-resolved give the host's name every local address, even a container bridge's. No other
-  /// name is marked: even with only local addresses, it may stand for a load balancer or several
-  /// nodes.
+  /// The mark means that all the addresses are one node's. Without it, they would look like several
+  /// nodes: nss-myhostname and systemd-resolved give the host's name every local address, even a
+  /// container bridge's. No other name is marked: even with only local addresses, it may stand for
+  /// a load balancer or several nodes.
   ///
-  /// - Parameter interfaces: returns this host's current addresses. A bridge can appear at any
-  ///   time.
+  /// - Parameter interfaces: returns this host's current addresses. They are not cached, because a
+  ///   bridge can appear at any time.
   func interpret(
     _ found: [ResolvedAddress], hostName: String, interfaces: () -> Set<String>
   ) -> [ResolvedAddress] {

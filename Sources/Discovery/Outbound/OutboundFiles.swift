@@ -23,8 +23,8 @@ package struct FileFault: Equatable, Sendable {
 }
 
 /// The CA, client certificate and token files for connections to Consul and the nodes.
-/// `TLSReloader` checks them, because a broken file could go unnoticed: the running process keeps
-/// the file's last good content, but the next process will not have that content.
+/// `TLSReloader` checks them, because a broken file could go unnoticed: the daemon keeps using the
+/// file's last good content, and loses that content at the next restart.
 package struct OutboundFiles: Sendable {
   private let nodes: OutboundSecurity?
   private let probesUseTLS: Bool

@@ -11,7 +11,8 @@ struct OutboundRequest: Sendable {
   /// The IP addresses to connect to; empty if `host` is itself an IP address.
   ///
   /// The caller resolves the name, because before libcurl 7.87 a hanging lookup stops all
-  /// transfers. The caller then also knows which node responded, if the name has several.
+  /// transfers. The caller then also knows which node responded, if the name stands for several
+  /// nodes.
   var addresses: [String] = []
   /// The Unix socket to connect to instead of the host.
   var unixSocket: String?
@@ -127,8 +128,8 @@ struct OutboundFailure: Error, Equatable, Sendable {
 
   /// How far a request's TLS handshake got.
   enum Handshake: Sendable {
-    /// The handshake did not finish, or the request has no TLS. A TCP connection alone proves
-    /// nothing, because the kernel accepts connections for a frozen process.
+    /// The handshake did not finish, or the request has no TLS. A TCP connection alone does not
+    /// show that the server works, because the kernel accepts connections for a frozen process.
     case missing
     case completed
     /// The request reused a TLS connection.

@@ -92,10 +92,9 @@ struct TransferError {
     return unsafe String(cString: curl_easy_strerror(code))
   }
 
-  /// Whether `message` describes the error in `code`. libcurl keeps only a transfer's first
-  /// message, which can be about another connection. That happens because a transfer begins by
-  /// closing dead connections, such as one that `TransferLoop` has shut down, and that step can
-  /// fail.
+  /// Whether `message` describes the error in `code`. A transfer begins by closing dead
+  /// connections, such as one that `TransferLoop` has shut down. That step can fail, and libcurl
+  /// keeps only a transfer's first message. So `message` can be about another connection.
   private var messageFitsCode: Bool {
     if message.hasPrefix("Send failure") {
       // During the handshake, a reset is this transfer's own error, because a peer can reset before
@@ -130,9 +129,9 @@ struct TransferError {
 
   private var isClientCertificateRejected: Bool {
     switch handshake {
-    // Ignore the alert if the code is `CURLE_PEER_FAILED_VERIFICATION`, because the cause is then
-    // usually a wrong server name. The exception is the alert that our certificate has expired, for
-    // which libcurl returns the same code.
+    // `CURLE_PEER_FAILED_VERIFICATION` usually means a wrong server name, so with that code, ignore
+    // the server's alert. But libcurl also returns that code for the alert that our certificate has
+    // expired, so that one alert counts.
     case .certificateRejected(let alert):
       code != CURLE_PEER_FAILED_VERIFICATION || alert == Self.certificateExpired
     // Count a closed connection as a rejection even without an alert. A rejecting server closes

@@ -19,7 +19,8 @@ final class TransferLoop {
   let waker: Waker
   /// The running transfers, keyed by the address of their handles.
   private var running: [UInt: (query: Query, transfer: Transfer)] = [:]
-  /// The idle connections that are watched, so that the loop can report when the server closes one.
+  /// The idle connections that are watched. If a node closes one, the node may have failed, so the
+  /// loop reports the close.
   private var idle: [Query: (socket: Int32, server: String)] = [:]
   /// When each socket was opened. libcurl can limit the age of connections only from 7.80 on.
   private var openedAt: [Int32: MonotonicTime] = [:]
@@ -92,8 +93,9 @@ final class TransferLoop {
   ///   to.
   private func wait(_ timeout: Duration) -> [Query] {
     // Stop watching the sockets that libcurl has closed. If a new socket has reused the descriptor,
-    // that socket is watched by mistake. This costs at most one early probe, because a watch reads
-    // nothing and ends at its first event.
+    // the new socket is watched by mistake. Its first event then looks like a closed connection,
+    // which makes discovery probe the nodes early. That is the only harm: a watch reads nothing,
+    // and ends at its first event.
     idle = idle.filter { fcntl($0.value.socket, F_GETFD) >= 0 }
     let watched = Array(idle)
     var sockets = watched.map {

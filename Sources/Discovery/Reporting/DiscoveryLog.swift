@@ -17,7 +17,7 @@ final class DiscoveryLog {
   /// Lines of all kinds that were suppressed since the last written one.
   private var suppressed = 0
   /// Until this time, the warning about rate limiting is not repeated. Each suppressed line moves
-  /// the time to when the limiters will have refilled.
+  /// the time to when the limiters will have refilled, so one flood causes one warning.
   private var floodEnd = MonotonicTime.zero
   /// The log line for the newest change of the target, if that line was suppressed.
   private var lastChange: (event: Event, message: Log.Message, metadata: Log.Metadata)?

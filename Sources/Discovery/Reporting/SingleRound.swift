@@ -2,9 +2,10 @@ import Redirect
 package import Sys
 package import Telemetry
 
-/// While there is no target, a seed that shows no active or standby node gets up to this many
-/// series of six probes. The seed may be a load balancer, at which each probe reaches a random
-/// node. If half of its nodes are sealed, one series in 64 reaches only sealed nodes.
+/// The most series of probes per seed. A *series* is six probes in a row, because the seed may be a
+/// load balancer that picks a random node each time. If half the nodes are sealed, one series in 64
+/// reaches only sealed nodes. So while there is no target, the series is repeated unless the seed
+/// last responded as active or standby.
 private let sampleSeriesMax = 5
 
 /// Runs one round of discovery: until each query, lookup and probe has succeeded or failed, or

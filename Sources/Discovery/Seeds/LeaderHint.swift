@@ -38,7 +38,7 @@ struct LeaderHint: Equatable {
       guard report.is_self == true else { return }
       problem = "\(node.authority) hides the leader's address: turn redact_addresses off"
     } else if let url = URLParts(text).origin {
-      // Like Vault's own redirects, this ignores a path.
+      // A path in the leader's address is ignored, as in Vault's own redirects.
       guard url.scheme == .https || (node.scheme == .http && !requiresHTTPS) else {
         problem =
           "\(node.authority) names \(url.origin) as leader, and "

@@ -4,12 +4,12 @@ import Sys
 /// A URL that a node has named as its leader.
 ///
 /// If the active node and a standby take turns responding at this URL, the URL is a load
-/// balancer's. An *alternation* is one such turn: the active node responds here, and then a standby
-/// responds here and names this URL as leader.
+/// balancer's. An *alternation* is one such turn: the active node responds, and then a standby
+/// responds and names this same URL as leader.
 struct PastLeader {
-  /// How long an entry of `alternations` counts as evidence that this URL is a load balancer. The
-  /// evidence must expire, because such a URL is no longer probed (unless it is also a seed), and
-  /// would otherwise stay excluded.
+  /// How long an entry of `alternations` counts as evidence that this URL is a load balancer. A
+  /// load balancer's URL is no longer probed, unless it is also a seed. So without this expiry, the
+  /// URL would stay excluded.
   static let evidenceTime = Duration.seconds(120)
   /// The URL counts as a load balancer after this many `alternations` between the active node and a
   /// standby. A real node that steps down can cause one or two.
@@ -21,8 +21,8 @@ struct PastLeader {
   private(set) var clusterID: String?
   private(set) var hasStandby = false
   private var wasActive = false
-  /// The latest times at which a standby responded here right after the active node, and named this
-  /// URL as leader.
+  /// The times of the latest alternations. Each is evidence of a load balancer: a standby responded
+  /// at this URL right after the active node did.
   private var alternations: [MonotonicTime] = []
 
   init(_ url: RedirectTarget, now: MonotonicTime) {

@@ -79,7 +79,7 @@ struct SeedSource: MemberSource {
     if let url = hint.leader {
       remember(url, byStandby: !hint.isSelf, now: now)
       // Leave `seenAt` alone if the hint comes from another cluster's leader. That leader keeps
-      // naming itself, so it would never be forgotten.
+      // naming itself, so it would otherwise never be forgotten.
       if !isForeignLeader(endpoint.target), let index = index(of: url) { known[index].seenAt = now }
       forgetOldLeaders(sparing: url, now: now)
     }

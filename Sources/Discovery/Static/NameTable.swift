@@ -5,8 +5,8 @@ import Sys
 /// for a node at each address, and any other name for one node.
 ///
 /// - This host's own name is one node even with several addresses; see `OwnAddresses`.
-/// - After a failed lookup, a name's known addresses are still probed. But clients are normally not
-///   moved to another cluster that appears there.
+/// - After a failed lookup, a name's previous addresses are still probed. Another cluster may reuse
+///   those addresses, but clients are normally not moved to that cluster.
 /// - Link-local addresses are ignored if the name has others.
 /// - For an IP address, a template's `{node}` comes from reverse DNS, which must be trustworthy and
 ///   return exactly one name.
@@ -20,8 +20,8 @@ struct NameTable {
   var hosts: [String] { urls.filter(needsLookup).map(\.host) }
   var isComplete: Bool { hosts.allSatisfy { dns[$0].isComplete } }
 
-  /// A warning if a lookup has failed. Discovery keeps using the known addresses, but clients must
-  /// resolve the name themselves.
+  /// A warning if a lookup has failed. Discovery keeps using the previous addresses. But clients
+  /// resolve the name themselves, and their lookups may fail too.
   var warning: String? {
     hosts.lazy.compactMap { dns[$0].failure }.first.map {
       sanitized("clients may not be able to resolve \($0)")
@@ -33,8 +33,8 @@ struct NameTable {
   }
 
   /// The members of all URLs, interleaved: each URL's first member, then each URL's second, and so
-  /// on. Only the first members are probed, so a name with many addresses must not displace the
-  /// other URLs.
+  /// on. Only the start of a long list is probed, so a name with many addresses could otherwise
+  /// displace the other URLs.
   var members: [Member] {
     // If two URLs lead to one node, the node is listed under the first URL.
     var all: [Member] = []
@@ -93,8 +93,9 @@ struct NameTable {
   }
 
   /// Whether the URL's name no longer resolves, and its last addresses now belong to other listed
-  /// names, as when a pod is gone. The name then counts as unresolved. Otherwise probes of those
-  /// addresses could succeed, and clients would be sent to a name that no longer exists.
+  /// names. For example, a pod is deleted and another pod gets its address. Probes of that address
+  /// could succeed, and clients would be sent to a name that no longer exists. So the name counts
+  /// as unresolved.
   private func isTakenOver(_ url: RedirectTarget) -> Bool {
     guard dns[url.host].failure != nil else { return false }
     let namesOnPort = urls.filter { $0.port == url.port }.map { dns[$0.host] }
@@ -130,8 +131,8 @@ struct NameTable {
   }
 
   /// Keeps two members from sharing one redirect URL. Returns `member` unchanged if none of
-  /// `others` has its URL. Otherwise returns it as excluded, with the node's own address as its
-  /// URL, or nil if that address is unknown or also taken.
+  /// `others` has its URL. Otherwise the member is excluded, and listed under its IP address
+  /// instead. Returns nil if that address is unknown or also taken.
   static func distinct(_ member: Member, from others: [Member]) -> Member? {
     guard let first = others.first(where: { $0.target == member.target }) else { return member }
     guard let target = member.knownEndpoint?.peer else { return nil }

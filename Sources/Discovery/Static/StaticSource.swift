@@ -22,10 +22,9 @@ struct StaticSource: MemberSource {
     return member
   }
 
-  /// Adds the host name to a target from the state file. If the node was found through a name with
-  /// several nodes, the file has only its IP address. Nodes are compared by the URL at which they
-  /// are probed, and that URL has the name. So without the name, the target would not match its own
-  /// member once the name resolves.
+  /// Adds the host name to a target from the state file, so that the target matches its member once
+  /// the name resolves. Nodes are compared by the URL at which they are probed, which has the name.
+  /// But if the name stands for several nodes, the file has only the node's IP address.
   ///
   /// The name can be inferred only if the IP address is not itself in `--vault-addr`, and exactly
   /// one name there has the node's scheme and port.
