@@ -25,8 +25,8 @@ struct ConsulWatch {
   static let failbackInterval = Duration.seconds(60)
   static let failbackTimeout = Duration.seconds(2)
   /// Vault's default port. If a Consul query to this port fails, our error message says that the
-  /// address may be Vault's. This clue is needed because `looksLikeVault` misses a Vault that uses
-  /// TLS or is a standby.
+  /// address may be Vault's. This clue is needed because `looksLikeVault` can miss a Vault that
+  /// uses TLS or is a standby.
   private static let vaultPort: UInt16 = 8200
 
   private let source: ConsulSettings

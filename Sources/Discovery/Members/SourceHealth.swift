@@ -41,8 +41,8 @@ struct SourceHealth {
     staleLimit > .zero ? confirmation.monotonic + staleLimit : nil
   }
 
-  /// When to call `expire`. The target can expire, and so can the last response of a failing member
-  /// source (`.silent`). Nil if there is neither.
+  /// When to call `expire`: at `staleAt`. The target can expire, and so can the last response of a
+  /// failing member source (`.silent`). Nil if there is neither.
   func expiry(hasTarget: Bool) -> MonotonicTime? { hasTarget || state == .silent ? staleAt : nil }
 
   /// Consul has responded with `list`.

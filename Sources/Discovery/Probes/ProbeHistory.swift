@@ -21,8 +21,8 @@ struct ProbeHistory: Equatable {
   /// A probe is open, and not late.
   let isResultImminent: Bool
   let suspicion: Suspicion
-  /// With seeds: no other node or seed responds. This causes a warning, because no node could name
-  /// the next leader if this node failed.
+  /// With seeds: no other node or seed responds. For the target, this causes a warning, because no
+  /// node could name the next leader if the target failed.
   let isLastKnownNode: Bool
   /// The node is unreachable, but may still be the leader; see `ClusterPath.mayBeSplit`.
   let mayBeBeyondPartition: Bool

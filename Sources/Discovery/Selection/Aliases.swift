@@ -41,9 +41,9 @@ enum Aliases {
 
   /// Whether the merged node takes the URL of `first`. The first criterion that differs decides.
   ///
-  /// The current target's URL beats the URL that Consul marks as active, so that clients do not
-  /// flap. If a probe of the marked URL is late, the node's other URL becomes the target. Clients
-  /// then stay there, even once the marked URL responds in time again.
+  /// The current target's URL beats the URL that the member source marks as active, so that clients
+  /// do not flap. If a probe of the marked URL is late, the node's other URL can become the target.
+  /// Clients then stay there, even once the marked URL responds in time again.
   private static func isPreferred(_ first: Node, to second: Node, target: RedirectTarget?) -> Bool {
     if supersedes(first, second) { return true }
     if supersedes(second, first) { return false }

@@ -42,7 +42,8 @@ struct CloneGuard {
   private var familiar: [RedirectTarget: MonotonicTime] = [:]
   /// True until the member source has given a list, and every probed node has a result.
   private var isStarting = true
-  /// The nodes that now count as a clone's, and since when. Each is marked after `markTime`.
+  /// The nodes that the last full count of votes assigned to a clone, and since when. A node that
+  /// stays here for `markTime` is marked.
   private var suspectedSince: [RedirectTarget: MonotonicTime] = [:]
   private(set) var marked: Set<RedirectTarget> = []
 

@@ -34,8 +34,7 @@ enum Balancer: String, CaseIterable {
 
   /// Whether the load balancer, with PROXY protocol on, also sends the header in its health checks.
   /// If so, the setup command opens no health port by default, and the checks go to the client
-  /// port. Checks of a health port would fail after a downgrade, because before release 4.1.0 that
-  /// port accepts no header.
+  /// port. That is because the health port of releases before 4.1.0 accepts no header.
   var sendsProxyHeaderInChecks: Bool { self == .nlb }
 
   /// A message if the load balancer cannot send the PROXY version that `mode` requires, or else
@@ -49,7 +48,7 @@ enum Balancer: String, CaseIterable {
     }
   }
 
-  /// A message if the load balancer's health check can never pass with these settings, or else nil.
+  /// A message if the recommended health check can never pass with these settings, or else nil.
   ///
   /// For an NLB with PROXY protocol and no health port, `instructions` recommends an HTTPS check of
   /// the client port. That check sends no client certificate and does not support TLS 1.3, so it
