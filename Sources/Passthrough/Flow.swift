@@ -59,7 +59,7 @@ struct Flow {
           return nil
         }
         let isSourceEmpty = taken < BufferPool.blockBytes
-        // Once `limit` is reached, loop once more, so that the stream is marked as finished.
+        // Wait for more bytes, unless `limit` is reached. The next iteration then finishes the stream.
         if isSourceEmpty, bytes < limit { return nil }
       case (.bytes, .wouldBlock):
         state = .blocked

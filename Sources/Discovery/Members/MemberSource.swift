@@ -34,8 +34,8 @@ protocol MemberSource {
   func list(_ dns: DNSCache) -> MemberList?
   /// Returns the current target as it should be probed once the list no longer has it.
   func unlisted(_ member: Member, _ dns: DNSCache) -> Member
-  /// Completes the target from the state file with details that the file lacks, such as the host
-  /// name under which it was probed.
+  /// Takes the target that was read from the state file, and adds what that file lacks, such as
+  /// the host name under which the target was probed.
   func restored(_ saved: Member) -> Member
 
   /// The request that is due, if any. A source has at most one open request.

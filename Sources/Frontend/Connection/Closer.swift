@@ -92,7 +92,7 @@ struct OrphanLimit {
     self.timeout = timeout
   }
 
-  /// Counts one more orphan; false if the limit is reached.
+  /// Counts one more closed socket whose data the kernel still sends. False at the limit.
   mutating func admit(now: MonotonicTime) -> Bool {
     if ends.count < countMax {
       ends.append(now + timeout)

@@ -108,8 +108,8 @@ struct ClusterCheck: DiagnosticCheck {
     }
     if memberChecks.contains(where: \.isUnhealthy) { return "fix the members above; \(verdicts)" }
     if consulListsOnlyStandbys { return "\(Self.unlistedLeaderRemedy); \(verdicts)" }
-    // With seeds, advise checking the seed and `api_addr`, unless the leader is excluded for using
-    // plain http. In that case `verdicts` already has the right remedy.
+    // The advice on the seed and `api_addr` applies only with seeds. It also does not help if the
+    // leader is excluded for using plain http.
     guard table.status.source == .seed, !table.faults.contains(.downgrade) else {
       return "correct what excludes the leader; \(verdicts)"
     }

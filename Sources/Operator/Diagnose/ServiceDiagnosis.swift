@@ -99,7 +99,7 @@ struct ServiceDiagnosis {
   /// The remedy for a failed socket check: a restart, with a caution.
   ///
   /// Someone may have changed the socket's port by mistake, and a restart would open that wrong
-  /// port. So the caution says to restore the settings first. Restoring alone is not enough,
+  /// port. So the caution says to restore the settings first. The restart is still needed then,
   /// because systemd closed the old port's socket when it loaded the wrong settings.
   private func restartRemedy(for socket: SystemdUnit, of service: SystemdUnit) -> String {
     let restart =

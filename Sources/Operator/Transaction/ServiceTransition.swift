@@ -32,7 +32,7 @@ struct ServiceTransition: Equatable {
     let hasSameSockets =
       present.started.filter { $0 != service } == target.started.filter { $0 != service }
     // If the sockets need no change, leave them open, so that new connections queue during a
-    // restart. Restart the service unless the running process is `target.process`.
+    // restart. Restart the service, unless the process that should run is already running.
     if hasSameSockets, !reopensSockets, target.started.contains(service) {
       return target.process != nil && target.process == present.process
         ? [] : [["restart", service]]
