@@ -40,7 +40,6 @@ def calls_of(tmp_path):
     ("certificates", "Change the nodes' CA", "cp -vf", "cp new-ca.pem"),
     ("certificates", "Change the nodes' CA", "cp new-ca.pem", "vault-redirector-setup"),
     ("certificates", "Rotate Consul's token", "install", "rm"),
-    ("emergencies", "The nodes' CA is compromised", "cp", "systemctl restart"),
     ("fleet", "Container image", "scripts/image", "skopeo copy"),
     ("fleet", "Nomad", "nomad var put", "nomad job run"),
     ("fleet", "Rotate the certificate", "nomad var put", "nomad job run"),

@@ -243,7 +243,8 @@ def add_a_host(
     find_sources, pack, unpack = site.hosts_page["Add a host"]
     source = f"{SOURCES}/chain.pem"
     if has_certbot:
-        (pack,) = site.hosts_page["Add a host, with certbot"]
+        pack, make_directories = site.hosts_page["Add a host, with certbot"]
+        make_directories.run(site.shells[new])
         source, _ = _certbot_files(site)
     find_sources.run(site.shells[working], shown=f"REDIRECTOR_CERT_SOURCE={source}")
     pack.run(site.shells[working])
@@ -256,6 +257,8 @@ def add_a_host(
     stored = f"cat {ENVIRONMENT} {source}; stat -c '%n %U:%G %a' {LIVE}/* {SOURCES}/*"
     assert new.shell(stored) == working.shell(stored)
     assert new.shell("find /etc -path '*/archive/node'") == ""
+    if has_certbot:
+        assert new.shell("stat -c %a /etc/letsencrypt/{live,archive}").split() == ["700", "700"]
 
 
 def add_the_pause(site: Site) -> None:
@@ -320,9 +323,9 @@ def is_confirmed(site: Site, shell: Shell) -> bool:
     return served == new
 
 
-def rotate(site: Site, leaf: bytes, command: Command | None = None) -> None:
+def rotate(site: Site, leaf: bytes) -> None:
     """On all hosts at once, as the page allows for a reload."""
-    overwrite_and_reload = command or site.certificates["Rotate the certificate"][0]
+    (overwrite_and_reload,) = site.certificates["Rotate the certificate"]
     processes = [host.invocation() for host in site.hosts]
     for shell in site.shells.values():
         assert not is_confirmed(site, shell)

@@ -17,6 +17,7 @@ from harness.terminal import Terminal, steps
 
 PACKAGE, SYSTEM = os.environ.get("REDIRECTOR_PACKAGE"), os.environ.get("REDIRECTOR_SYSTEM")
 BALANCERS, RUNBOOK = steps("load-balancers"), steps("runbook")
+del RUNBOOK["Forget the saved state"]  # test_guide_emergencies.py runs it.
 (HAPROXY,) = handbook.blocks("load-balancers", language="haproxy")
 SETTINGS, KEY = "/etc/default/vault-redirector", "/etc/vault-redirector/key.pem"
 CA = "/etc/vault-redirector/ca.pem"

@@ -152,7 +152,7 @@ class Session:
 @pytest.mark.usefixtures("passthrough_port")
 def test_replace_a_leaked_key(site):
     with site.writing(is_relayed_too=True):
-        overwrite_and_reload, delete_stop_and_start = site.emergencies["The key has leaked"]
+        record, delete_stop_and_start, check = site.emergencies["The key has leaked"]
         # The line before this one is almost the same in all P-256 keys.
         secret = site.hosts[0].shell(f"cat {LIVE}/key.pem").splitlines()[2]
         sessions = {host: Session(site, host) for host in site.hosts}
@@ -160,12 +160,18 @@ def test_replace_a_leaked_key(site):
         def copies(host):
             return host.shell(f"grep -rlF '{secret}' /etc /root", check=False).split()
 
+        for shell in site.shells.values():
+            assert shell.attempt(check.typed).status != 0
+            record.run(shell)
+            assert shell.attempt(check.typed).status != 0
         leaf = prepare_pair(site, THIRD_NAME)
-        rotate(site, leaf, overwrite_and_reload)
+        rotate(site, leaf)
         for host, shell in site.one_at_a_time():
             assert sessions[host].resumes()
             assert f"{LIVE}/key.pem~" in copies(host)
+            assert shell.attempt(check.typed).status != 0
             delete_stop_and_start.run(shell)
+            check.run(shell)
             assert not sessions[host].resumes()
             assert copies(host) == []
             assert site.served(host) == leaf

@@ -130,6 +130,7 @@ def retire(site, host):
     shell = site.shells[host]
     token = host.shell(f"cat {LIVE}/consul-token").strip()
     shell.run("cd")
+    site.hosts_page["Add a host"][1].run(shell)  # A forgotten backup.
     disable.run(shell, shown="Removed …")
     for port in (CLIENT_PORT, int(RELAY_PORT), int(README_ELB["check_port"])):
         assert not is_listening(host, port), port

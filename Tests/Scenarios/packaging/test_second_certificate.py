@@ -150,9 +150,14 @@ def retire_the_first(host, remaining):
     update.run(host.shell, shown=CHANGED)
     assert host.served() == {P256: remaining}
     delete.run(host.shell)
+    # As where the retired source files are links into certbot's archive.
+    archive = host.shell.run("mktemp -d").strip()
+    host.shell.run(f"cd {SOURCES} && mv chain.pem key.pem {archive} && ln -s {archive}/* .")
+    archived = host.shell.run(f"cat {archive}/*")
     refused = rename.edited({"--update": "--update --no-such-flag"})
     assert host.shell.attempt(refused).status == 64
     rename.run(host.shell, shown=CHANGED)
+    assert host.shell.run(f"cat {archive}/*") == archived
     assert host.served() == {P256: remaining}
     assert host.shell.run(f"ls {SOURCES}").split() == ["ca.pem", "chain.pem", "key.pem"]
     assert_playbook_changes_nothing(host)
