@@ -37,6 +37,7 @@ pytestmark = [pytest.mark.packaging, pytest.mark.timeout(900)]
 
 LOST, COMPROMISED = "All redirector hosts are lost", "The nodes' CA is compromised"
 NAMES = f"{NAMELESS}subjectAltName=DNS:{ELB_NAME},DNS:secrets.example.com\n"
+FOUND = "AccessorID: …\nDescription: …vault-redirector"
 UPDATE = "vault-redirector-setup --update"
 # The service can read these, so the setup command makes no copy.
 CA_IN_PLACE, CA_DIRECTORY = "/etc/vault.d/ca.pem", "/etc/vault-cas"
@@ -165,7 +166,7 @@ def test_a_leaked_token_is_deleted_first_and_no_call_fails(site):
     desk.run(f"cp {LIVE}/consul-token leaked-token")
     processes = [host.invocation() for host in site.hosts]
     with site.writing():
-        (accessor,) = from_prose(r"AccessorID: +(\S+)", find.run(desk, shown="AccessorID: …"))
+        (accessor,) = from_prose(r"AccessorID: +(\S+)", find.run(desk, shown=FOUND))
         assert not passes(check, desk)
         delete.run(desk, {"ACCESSOR_ID": accessor}, "Token … deleted successfully")
         for host, shell in site.shells.items():
@@ -189,7 +190,7 @@ def status_at(host, root):
 
 
 def forget_state_and_check(site, shell):
-    *_, check = site.emergencies[COMPROMISED]
+    _, _, check, _ = site.emergencies[COMPROMISED]
     FORGET_STATE.run(shell)
     wait("untrusted nodes", lambda: passes(check, shell))
     check.run(shell)
@@ -203,7 +204,7 @@ def renewed(site):
 
 def test_a_compromised_ca_is_dropped_at_once(site, renewed):
     """The second host reads the CA in place, and serves a certificate from that CA."""
-    list_files, overwrite, check = site.emergencies[COMPROMISED]
+    list_files, overwrite, check, _ = site.emergencies[COMPROMISED]
     old = site.cluster.certificates
     old_root, new_root = old.ca.read_text(), renewed.ca.read_text()
     usual, unusual = site.hosts
@@ -246,6 +247,18 @@ def test_a_compromised_ca_is_dropped_at_once(site, renewed):
         f" -L https://{ELB_NAME}/v1/sys/health").status == 0)
 
 
+def test_a_client_s_file_passes_only_without_the_old_root(site):
+    *_, check = site.emergencies[COMPROMISED]
+    host = site.hosts[0]
+    shell = site.shells[host]
+    assert shell.attempt(check.edited({"FILE": "new-ca.pem"})).status != 0  # No old-ca.pem yet.
+    host.system.put(site.cluster.certificates.ca, "/root/old-ca.pem")
+    shell.run("cat new-ca.pem old-ca.pem >both.pem")
+    for file in ("both.pem", "missing.pem"):
+        assert shell.attempt(check.edited({"FILE": file})).status != 0
+    check.run(shell, {"FILE": "new-ca.pem"})
+
+
 def test_a_backup_with_the_old_token_and_ca_needs_both_new_ones_at_once(site):
     *_, unpack = site.hosts_page["Add a host"]
     update_both, check, _ = site.emergencies[LOST]
@@ -267,7 +280,7 @@ def test_a_backup_with_the_old_token_and_ca_needs_both_new_ones_at_once(site):
 
 
 def test_the_check_of_the_ca_works_with_a_directory_and_without_consul(site, renewed):
-    list_files, _, check = site.emergencies[COMPROMISED]
+    list_files, _, check, _ = site.emergencies[COMPROMISED]
     host = site.hosts[1]
     shell = site.shells[host]
     host.system.put(site.root.certificate, "/root/unrelated.pem")
