@@ -3,7 +3,7 @@ import TLS
 
 /// The version of this program, for `--version`, the `Server` field and the health check.
 package enum Version {
-  package static let number = "4.1.2"
+  package static let number = "4.1.3"
   /// What `REDIRECTOR_SOURCE_URL` was at the build. Safe: the pointer is to a string literal.
   package static let sourceURL = unsafe String(cString: build_source_url())
 

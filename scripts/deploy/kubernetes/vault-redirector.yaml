@@ -45,7 +45,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: vault-redirector}
       containers:
         - name: vault-redirector
-          image: registry.example.com/vault-redirector:4.1.2
+          image: registry.example.com/vault-redirector:4.1.3
           args:
             - --verbose
             - --port=8080
