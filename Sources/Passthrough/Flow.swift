@@ -59,7 +59,7 @@ struct Flow {
           return nil
         }
         let isSourceEmpty = taken < BufferPool.blockBytes
-        // Wait for more bytes, unless `limit` is reached. The next iteration then finishes the stream.
+        // Wait for more bytes. At `limit`, loop once more instead, which finishes the stream.
         if isSourceEmpty, bytes < limit { return nil }
       case (.bytes, .wouldBlock):
         state = .blocked
