@@ -32,7 +32,9 @@ def children() -> list[int]:
 
 def run(command: list[str]) -> int:
     """Returns the command's exit code, or the negative number of the signal that ended it."""
-    process = subprocess.Popen(command, env=os.environ | {"supervisor": str(os.getpid())})
+    environment = os.environ | {"supervisor": str(os.getpid())}
+    process = subprocess.Popen(command, env=environment, close_fds=False)
+    signal.signal(signal.SIGQUIT, lambda *_: process.terminate())  # bash ignores SIGQUIT.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: process.send_signal(received))
     while True:

@@ -78,9 +78,11 @@ def is_running(pid):
     return pathlib.Path(f"/proc/{pid}").exists()
 
 
-@pytest.mark.parametrize(("arguments", "mark"), [
-    ((), ""), (("--tier", "packaging"), "@pytest.mark.packaging")], ids=["default", "packaging"])
-def test_one_ctrl_c_ends_the_script_its_background_and_the_servers(checkout, arguments, mark):
+@pytest.mark.parametrize(("arguments", "key", "code"), [
+    ((), signal.SIGINT, -signal.SIGINT), (("--tier", "packaging"), signal.SIGINT, -signal.SIGINT),
+    (("--tier", "packaging"), signal.SIGQUIT, 143)], ids=["default", "packaging", "quit"])
+def test_one_ctrl_c_ends_the_script_its_background_and_the_servers(checkout, arguments, key, code):
+    mark = "@pytest.mark.packaging" if arguments else ""
     (checkout / "Tests/Scenarios/test_one.py").write_text(
         SCENARIO_WITH_A_SERVER.format(mark=mark, checkout=checkout))
     write_script(checkout / "scripts/lib/swift", BACKGROUND_JOB)
@@ -88,8 +90,8 @@ def test_one_ctrl_c_ends_the_script_its_background_and_the_servers(checkout, arg
     script = start(checkout, *arguments)
     pids = [pid_of(checkout, name) for name in ("server", "background")]
     try:
-        os.killpg(script.pid, signal.SIGINT)
-        assert script.wait(120) == -signal.SIGINT, (checkout / "output").read_text()
+        os.killpg(script.pid, key)
+        assert script.wait(120) == code, (checkout / "output").read_text()
         assert not any(map(is_running, pids))
     finally:
         for pid in filter(is_running, pids):
