@@ -248,6 +248,7 @@ def test_a_compromised_ca_is_dropped_at_once(site, renewed):
 
 
 def test_a_client_s_file_passes_only_without_the_old_root(site):
+    """Both roots have one name. `openssl verify` would try only the file's first."""
     *_, check = site.emergencies[COMPROMISED]
     host = site.hosts[0]
     shell = site.shells[host]
