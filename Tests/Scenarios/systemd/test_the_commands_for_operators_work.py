@@ -52,7 +52,8 @@ def test_the_state_survives_a_restart_until_it_is_removed(systemd, tls):
     assert fetch(systemd, tls)[0]["Location"] == "https://192.0.2.1:8200/v1/sys/health"
 
     systemd.systemctl("stop")
-    systemd.run("sh", "-c", quoted("rm /var/lib", "runbook"))
+    forget = handbook.commands("runbook", "Forget the saved state")
+    systemd.run("sh", "-c", next(line for line in forget if line.startswith("rm ")))
     systemd.systemctl("start")
     assert fetch(systemd, tls)[0].status == 503
 
